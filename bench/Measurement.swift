@@ -15,7 +15,12 @@ struct LatencySummary: Codable, Equatable, Sendable {
         func milliseconds(_ percentile: Double) -> Double { Double(histogram.valueAtPercentile(percentile)) / 1e6 }
         count = histogram.totalCount
         guard count > 0 else {
-            (mean, p50, p95, p99, p999, max) = (0, 0, 0, 0, 0, 0)
+            mean = 0
+            p50 = 0
+            p95 = 0
+            p99 = 0
+            p999 = 0
+            max = 0
             return
         }
         mean = histogram.mean / 1e6

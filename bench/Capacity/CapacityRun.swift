@@ -54,7 +54,8 @@ final class CapacityRun {
 
     /// Adds clients within one second, while the others publish.
     func surge(of count: Int, publishRate: Double) throws {
-        (plan.connectRate, plan.publishRate) = (Double(count), publishRate)
+        plan.connectRate = Double(count)
+        plan.publishRate = publishRate
         try finish(.surge, "\(count)/s", connect(upTo: plan.connections + count))
     }
 
@@ -95,9 +96,11 @@ final class CapacityRun {
         try wait("draining", seconds: Self.grace) {
             status.publishesInFlight == 0 && status.undelivered == 0 && status.overduePings == 0
         }
-        (phase.absent, phase.undelivered) = (plan.connections - status.subscribed, status.undelivered)
+        phase.absent = plan.connections - status.subscribed
+        phase.undelivered = status.undelivered
         phase.unansweredPings = status.overduePings
-        (phase.tally, tally) = (tally, CrowdTally())
+        phase.tally = tally
+        tally = CrowdTally()
         phases.append(phase)
         progress.finish()
     }

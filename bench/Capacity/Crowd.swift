@@ -64,7 +64,8 @@ final class Crowd {
             nextPublish = Clock.now()
         }
         plan = next
-        (tally.bytes, reportedBytes) = (loop.bytesReceived - reportedBytes, loop.bytesReceived)
+        tally.bytes = loop.bytesReceived - reportedBytes
+        reportedBytes = loop.bytesReceived
         var status = CrowdStatus(tally: tally)
         tally = CrowdTally()
         let overdue = Clock.now() - Crowd.pingGrace
@@ -176,7 +177,9 @@ final class Crowd {
 
     private func join(_ index: Int, epoch: String, offset head: UInt64, at now: UInt64) {
         let (room, offset) = (index / plan.roomSize, clients[index].offset ?? head)
-        (clients[index].isSubscribed, clients[index].epoch, clients[index].offset) = (true, epoch, offset)
+        clients[index].isSubscribed = true
+        clients[index].epoch = epoch
+        clients[index].offset = offset
         tally.joined += 1
         tally.subscribes.record(now - clients[index].waitingSince)
         // Offsets of different epochs can match although the members get different messages.

@@ -73,7 +73,8 @@ struct Heartbeats: ParsableCommand {
         let dead = try PingedClients(connections, port: port, jitterMilliseconds: nil)
         dead.run(seconds: Self.detectionSeconds + 1)
         var line = Measurement(scenario: "detection of dead clients", target: "timeout \(timeout) s")
-        (line.connections, line.latency) = (connections, LatencySummary(nanoseconds: dead.closes))
+        line.connections = connections
+        line.latency = LatencySummary(nanoseconds: dead.closes)
         report.measurements.append(line)
         if dead.closes.count < connections {
             report.breaches.append("\(line.target): \(connections - dead.closes.count) dead clients were not closed")

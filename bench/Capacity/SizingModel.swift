@@ -45,8 +45,11 @@ struct SizingModel {
             let rate = line.rate, let cpu = line.cpuMicroseconds, let bytes = line.bytesPerDelivery,
             let resident = line.residentBytes, min(rate, cpu, bytes) > 0
         else { return nil }
-        (connections, deliveries, cpuMicroseconds) = (count, rate, cpu)
-        (deliveryBytes, residentBytes) = (bytes, Double(resident))
+        connections = count
+        deliveries = rate
+        cpuMicroseconds = cpu
+        deliveryBytes = bytes
+        residentBytes = Double(resident)
     }
 
     func estimate(_ count: Int, on node: NodeType) -> Estimate {
@@ -144,8 +147,10 @@ struct Size: ParsableCommand {
             throw BenchError("cannot size from \(report) (\(reason)): measure a lower load")
         }
         var node = NodeType(cores: cores, memoryGiB: memory, gigabits: network, connections: perNode)
-        (node.socketKiB, node.utilization) = (socketMemory, utilization)
-        (node.price, node.egressPrice) = (nodePrice, egressPrice)
+        node.socketKiB = socketMemory
+        node.utilization = utilization
+        node.price = nodePrice
+        node.egressPrice = egressPrice
         try output.write(
             BenchmarkReport(
                 benchmark: "capacity size",

@@ -115,7 +115,8 @@ struct RoomPublisher {
             load.publishes[record].epoch = epochCache.number(in: line, &load.epochs)
             load.latency.record(now - load.due[record])
             lastAcknowledged = now
-            (pause, resumeAt) = (0, 0)
+            pause = 0
+            resumeAt = 0
         case .temporary, .refused:
             // Both are retried. An earlier attempt may have taken effect, and the idempotency key prevents a duplicate.
             again.append((message, now))

@@ -18,7 +18,9 @@ final class CompareScene {
         nats = OtherServers.absence(of: .nats) == nil ? try OtherServers.nats(workspace) : nil
         nchan = OtherServers.absence(of: .nchan) == nil ? try OtherServers.nchan(workspace) : nil
         guard let binary else {
-            (replication, redisMode, redis) = (nil, nil, nil)
+            replication = nil
+            redisMode = nil
+            redis = nil
             return
         }
         let replication: any RedisDeployment =

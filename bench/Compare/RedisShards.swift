@@ -34,7 +34,10 @@ final class RedisShards: RedisDeployment {
     private var servers: [RedisServer] = []
 
     init(binary: String, workspace: Workspace, fsync: RedisFsync, isCluster: Bool) throws {
-        (self.binary, self.workspace, self.fsync, self.isCluster) = (binary, workspace, fsync, isCluster)
+        self.binary = binary
+        self.workspace = workspace
+        self.fsync = fsync
+        self.isCluster = isCluster
         for index in 0..<Self.masterCount {
             let server = try addServer()
             let (first, end) = (16384 * index / Self.masterCount, 16384 * (index + 1) / Self.masterCount)

@@ -17,7 +17,9 @@ struct BareNode {
 
     /// - Parameter peers: the sockets to the other nodes, in their order.
     init(number: Int, peers: [Int32], log: Int32, publisher: Int32, subscribers: [Int32], deliveriesPerRecord: Int) {
-        (self.number, self.subscribers, self.deliveriesPerRecord) = (number, subscribers, deliveriesPerRecord)
+        self.number = number
+        self.subscribers = subscribers
+        self.deliveriesPerRecord = deliveriesPerRecord
         links = (peers + [publisher]).map(BareLink.init)
         links.insert(BareLink(log), at: number)
     }

@@ -139,7 +139,8 @@ struct Overload: ParsableCommand {
         let measurements = phases.map { phase in
             var line = Measurement(scenario: "alerts, \(phase.name)", target: "vencejo")
             line.latency = phase.alerts.latency
-            (line.attempted, line.failed) = (UInt64(phase.alerts.expected), UInt64(phase.alerts.lost))
+            line.attempted = UInt64(phase.alerts.expected)
+            line.failed = UInt64(phase.alerts.lost)
             return line
         }
         let rates = BenchmarkReport.Detail(

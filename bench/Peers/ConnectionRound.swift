@@ -29,7 +29,8 @@ struct ConnectionRound {
             else { throw BenchError("\(contender.name) did not close its connections:\n\(server.logTail())") }
             total += count
         } while Clock.seconds(since: start) < seconds
-        (cpuMicroseconds, kernelShare) = (meter.microseconds / Double(total), meter.kernelShare)
+        cpuMicroseconds = meter.microseconds / Double(total)
+        kernelShare = meter.kernelShare
         bytes = growth / Double(count)
         openingMicroseconds = opening / Double(total)
     }

@@ -54,8 +54,11 @@ final class PeerScene {
     /// Three nodes with their clients connected.
     func crowd(connections: Int, roomSize: Int, threads: Int? = nil) throws -> CapacityRun {
         var load = try CapacityOptions.parse([])
-        (load.nodes, load.threads) = (3, threads ?? options.threads)
-        (load.connections, load.roomSize, load.connectRate) = (connections, roomSize, 5000)
+        load.nodes = 3
+        load.threads = threads ?? options.threads
+        load.connections = connections
+        load.roomSize = roomSize
+        load.connectRate = 5000
         let run = try CapacityRun(load, options.servers)
         try run.grow(to: connections)
         return run

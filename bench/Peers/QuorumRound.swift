@@ -40,7 +40,8 @@ struct QuorumRound {
             throw BenchError("\(server.name) acknowledged \(latencies.count) of \(sentAt.count): \(reason)")
         }
         rate = Double(sentAt.count) / Clock.seconds(since: start)
-        (cpuMicroseconds, kernelShare) = (meter.microseconds / Double(sentAt.count), meter.kernelShare)
+        cpuMicroseconds = meter.microseconds / Double(sentAt.count)
+        kernelShare = meter.kernelShare
         latency = LatencySummary(nanoseconds: latencies)
     }
 }

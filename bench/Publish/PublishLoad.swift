@@ -74,7 +74,8 @@ final class PublishLoad {
 
         // The warm-up creates the rooms and their logs.
         drive(loop, connections, until: Clock.now() + 1_000_000_000, or: { false }) { progress.show("warm-up", $0) }
-        (acknowledged, failed) = (0, 0)
+        acknowledged = 0
+        failed = 0
         let cpuBefore = cluster.processorMicroseconds()
         let begin = Clock.now()
         isMeasuring = true

@@ -123,12 +123,14 @@ private struct MemoryProbe {
             workspace: workspace,
             hasRedisClients: true
         )
-        (process, port) = (cluster.servers[0], cluster.file.nodes[0].respPort)
+        process = cluster.servers[0]
+        port = cluster.file.nodes[0].respPort
     }
 
     init(_ peer: Peer, directory: String, _ workspace: Workspace) throws {
         let redis = try RedisServer(binary: peer.binary, workspace: workspace, name: "\(directory)-\(peer.name)")
-        (process, port) = (redis.server, redis.port)
+        process = redis.server
+        port = redis.port
     }
 
     /// Throws unless the server has `keys` keys afterwards.

@@ -21,7 +21,8 @@ final class RedisServer {
         isClusterNode: Bool = false
     ) throws {
         let ports = try freePorts(count: 2)
-        (port, busPort) = (ports[0], ports[1])
+        port = ports[0]
+        busPort = ports[1]
         let directory = try workspace.subdirectory(name)
         var arguments = [
             binary, "--port", "\(port)", "--bind", "127.0.0.1", "--save", "", "--appendonly",

@@ -53,7 +53,8 @@ struct RegionRun {
     private var promotions: [Goal] = []
 
     init(_ scene: RegionScene, _ options: Regions) throws {
-        (self.scene, self.options) = (scene, options)
+        self.scene = scene
+        self.options = options
         load = try options.load(to: scene.primary.cluster, watching: scene.standby.cluster)
     }
 

@@ -74,7 +74,10 @@ extension BenchmarkReport {
     ) {
         (self.benchmark, machine, self.measurements) = (benchmark, describeMachine(), measurements)
         self.parameters = versions + parameters.map { Parameter(name: $0.key, value: $0.value.description) }
-        (self.goals, self.timelines, self.details, self.breaches) = (goals, timelines, details, breaches)
+        self.goals = goals
+        self.timelines = timelines
+        self.details = details
+        self.breaches = breaches
     }
 }
 

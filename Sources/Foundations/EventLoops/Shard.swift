@@ -72,7 +72,8 @@ package final class Shard: @unchecked Sendable {
             for work in stepWork { work() }
         }
         if isFlushDue {
-            (isFlushDue, isFlushing) = (false, true)
+            isFlushDue = false
+            isFlushing = true
             for work in flushWork { work() }
             flushStreams()
         }

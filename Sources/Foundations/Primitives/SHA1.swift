@@ -54,7 +54,11 @@ package struct SHA1: Hashable, Sendable {
     @inline(__always)
     private mutating func step(_ mixed: UInt32, _ constant: UInt32, _ word: UInt32) {
         let next = SHA1.rotate(a, by: 5) &+ mixed &+ e &+ constant &+ word
-        (e, d, c, b, a) = (d, c, SHA1.rotate(b, by: 30), a, next)
+        e = d
+        d = c
+        c = SHA1.rotate(b, by: 30)
+        b = a
+        a = next
     }
 
     @inline(__always)

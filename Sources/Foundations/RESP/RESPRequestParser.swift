@@ -82,7 +82,8 @@ package struct RESPRequestParser: Sendable {
     ) throws(RESPProtocolError) -> Outcome {
         guard bytes.count >= needed, !bytes.isEmpty else { return .incomplete }
         let resumed = resumeAt
-        (needed, resumeAt) = (0, 0)
+        needed = 0
+        resumeAt = 0
         isInline = bytes[0] != UInt8(ascii: "*")
         if isInline { return try parseInline(bytes, limits) }
         // The last command's ranges are overwritten, because the next one usually has as many.

@@ -338,7 +338,8 @@ struct TOMLParser {
         var (line, column) = (1, 1)
         for byte in bytes[..<position] {
             if byte == UInt8(ascii: "\n") {
-                (line, column) = (line + 1, 1)
+                line = line + 1
+                column = 1
             } else if byte & 0xc0 != 0x80 {
                 column += 1
             }

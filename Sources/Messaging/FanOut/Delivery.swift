@@ -110,7 +110,8 @@ public struct Delivery<Frame: SharedFrame> {
                 continue
             }
             if !lane.isDirty { dirty.append(slot) }
-            (lane.list, lane.isDirty) = (list, true)
+            lane.list = list
+            lane.isDirty = true
             lanes[Int(slot)] = lane
             run.lanes &+= 1
             served &+= 1

@@ -65,6 +65,9 @@ package struct TracedClient: Sendable {
     package let via: String
 
     package init(user: [UInt8], id: [UInt8] = [], address: String, via: String = "") {
-        (self.user, self.id, self.address, self.via) = (user, id, address, via)
+        self.user = user
+        self.id = id
+        self.address = address
+        self.via = via
     }
 }

@@ -26,7 +26,9 @@ package final class TraceRecorder {
     /// - Parameter capacity: the number of records of each step that a trace holds between two polls. A flood of
     ///   deliveries therefore cannot hide a refusal.
     package init(node: String, capacity: Int, clock: @escaping () -> Timestamp) {
-        (self.node, self.capacity, self.clock) = (node, capacity, clock)
+        self.node = node
+        self.capacity = capacity
+        self.clock = clock
     }
 
     package var isActive: Bool { !traces.isEmpty }

@@ -20,7 +20,9 @@ package struct TraceParent: Equatable, Sendable {
             parts[1...2].allSatisfy({ id in id.contains { $0 != 0 } })
         else { return nil }
         self.text = "00" + String(decoding: known.dropFirst(2), as: UTF8.self)
-        (traceID, spanID, flags) = (parts[1], parts[2], parts[3][0])
+        traceID = parts[1]
+        spanID = parts[2]
+        flags = parts[3][0]
     }
 
     /// Every node comes to the same decision.

@@ -247,7 +247,8 @@ package final class RedisAdapter: @unchecked Sendable {
         total.summarizeMasters()
         // Without a slot map, no master is known.
         if router.masters.allSatisfy(\.isStandIn) {
-            (total.reason, total.masters) = (router.masters[0].core.link.reason, [])
+            total.reason = router.masters[0].core.link.reason
+            total.masters = []
         }
         total.switches = router.replacedMasters
         return total

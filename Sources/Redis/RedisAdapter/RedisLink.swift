@@ -39,8 +39,12 @@ final class RedisLink {
     private var isStopped = false
 
     init(_ target: BackplaneServer, settings: RedisAdapterSettings, flushers: RedisFlush, listener: Listener) {
-        (self.settings, self.connects, self.listener) = (settings, !target.isStandIn, listener)
-        (shard, server, core) = (flushers.shard, target.address, target.core)
+        self.settings = settings
+        self.connects = !target.isStandIn
+        self.listener = listener
+        shard = flushers.shard
+        server = target.address
+        core = target.core
         dialer = RedisDialer(settings: settings, flushers: flushers)
         search = MasterSearch(dialer)
         pool = RedisPool(settings: settings) { [unowned self] ready in dial(.pool, ready) }

@@ -225,7 +225,9 @@ final class RedisPool {
         isStopped = true
         reset(reason)
         let requests = busy.values.map(\.request) + waiting
-        (idle, busy, waiting) = ([], [:], [])
+        idle = []
+        busy = [:]
+        waiting = []
         for request in requests { request.completion(.failure(.closed(reason))) }
     }
 }

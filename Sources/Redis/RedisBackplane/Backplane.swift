@@ -258,7 +258,8 @@ package final class Backplane {
             if name == calls.name { return calls.onSubscribed() }
             if pubSub.onSubscribed(kind == "subscribe" ? .channel : .pattern, name) { finishRestoringIfReady() }
         case "smessage" where parts.count == 3:
-            let (channel, payload) = (parts[1].bytes ?? [], parts[2].bytes ?? [])
+            let channel = parts[1].bytes ?? []
+            let payload = parts[2].bytes ?? []
             // A signal can arrive after its stream has lost its last subscriber.
             guard !tail.onSignal(channel), !payload.isEmpty || context.names.room(ofStream: channel) == nil else {
                 return

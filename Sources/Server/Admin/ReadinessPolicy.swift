@@ -14,6 +14,7 @@ package struct ReadinessPolicy: Equatable, Sendable {
         guard let quorum = meanings[parameters["quorum"] ?? "required"],
             let redis = meanings[parameters["redis"] ?? "optional"]
         else { return nil }
-        (needsQuorum, needsRedis) = (quorum, redis)
+        needsQuorum = quorum
+        needsRedis = redis
     }
 }

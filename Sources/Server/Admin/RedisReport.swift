@@ -127,7 +127,10 @@ package struct RedisReport: Codable, Sendable {
         package var reason: String
 
         package init(address: String, slots: Int, isUp: Bool, reason: String) {
-            (self.address, self.slots, self.isUp, self.reason) = (address, slots, isUp, reason)
+            self.address = address
+            self.slots = slots
+            self.isUp = isUp
+            self.reason = reason
         }
     }
 

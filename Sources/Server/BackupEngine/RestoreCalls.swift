@@ -83,10 +83,13 @@ package struct RestoreCalls: Sendable {
                 answer.outcomes.append(outcome)
             case .history(_, let room, .success(let page)):
                 let policy = hub.policy(for: room)
-                (answer.top, answer.publications) = (page.offset, page.publications)
-                (answer.retentionCount, answer.retentionBytes) = (policy.retentionCount, policy.retentionBytes)
+                answer.top = page.offset
+                answer.publications = page.publications
+                answer.retentionCount = policy.retentionCount
+                answer.retentionBytes = policy.retentionBytes
             case .channels(_, .success(.scheduled(let page))):
-                (answer.scheduledIDs, answer.next) = (page.messages.map(\.id), page.next)
+                answer.scheduledIDs = page.messages.map(\.id)
+                answer.next = page.next
             case .published(_, .failure(let error)), .history(_, _, .failure(let error)),
                 .channels(_, .failure(let error)):
                 return refusal(error)

@@ -107,14 +107,16 @@ package struct RestoredKeys<D: Disk> {
             var end: LogIndex = ends[group] ?? 0
             if checked.insert(partition).inserted { try check(partition, upTo: end) }
             // Each append stays far below the size of a record of the log.
-            var (entries, bytes) = ([Entry](), 0)
+            var entries = [Entry]()
+            var bytes = 0
             for (row, data) in list.enumerated() {
                 end += 1
                 entries.append(Entry(term: term, index: end, data: data))
                 bytes += data.count
                 guard bytes >= 1 << 20 || row == list.count - 1 else { continue }
                 try store.append([LogItem(group: group, entries: entries)])
-                (entries, bytes) = ([], 0)
+                entries = []
+                bytes = 0
             }
             ends[group] = end
         }

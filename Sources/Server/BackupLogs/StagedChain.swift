@@ -44,7 +44,10 @@ package final class StagedChain<D: Disk> {
 
     /// - Parameter partitions: how many the new cluster has.
     package init(in root: String, on disk: D, partitions: (rooms: Int, keys: Int), until: Timestamp?) {
-        (self.root, self.disk, self.partitions, self.until) = (root, disk, partitions, until)
+        self.root = root
+        self.disk = disk
+        self.partitions = partitions
+        self.until = until
     }
 
     package func abandon() { if let file = file.take() { disk.close(file.file) } }

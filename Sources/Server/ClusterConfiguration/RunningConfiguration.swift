@@ -19,7 +19,8 @@ package struct RunningConfiguration: Sendable {
         let wanted = atStart.adoptingApplication(of: new).adoptingLimits(of: new)
         next.obstacle = obstacle(to: wanted, of: new)
         if next.obstacle == nil {
-            (next.application, next.current) = (new, wanted)
+            next.application = new
+            next.current = wanted
         } else {
             next.current = atStart.adoptingApplication(of: application).adoptingLimits(of: new)
         }

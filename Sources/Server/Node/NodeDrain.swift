@@ -189,7 +189,8 @@ actor NodeDrain {
     @discardableResult
     private func next(_ body: @escaping @Sendable (NodeDrain, Int) async -> Void) -> Task<Void, Never> {
         number += 1
-        let (before, own) = (work, number)
+        let before = work
+        let own = number
         let task = Task {
             await before?.value
             await body(self, own)
@@ -244,7 +245,8 @@ actor NodeDrain {
             case .move(let count):
                 var left = count
                 for edge in edges where left > 0 {
-                    let (most, patience) = (left, core.patience(at: MonotonicClock.now()))
+                    let most = left
+                    let patience = core.patience(at: MonotonicClock.now())
                     let told = await on(edge) { edge in
                         let told = edge.gateway.move(most)
                         return told + (edge.resp?.move(most - told, within: patience) ?? 0)

@@ -88,7 +88,9 @@ package struct AccessExplanation: Equatable, Sendable {
             do throws(TokenRefusal) {
                 var claims = try keys.verify(Array(token.utf8)[...], at: WallClock.now())
                 if let subscription = claims.subscription {
-                    (claims.rooms, claims.roles, claims.permissions) = ([subscription], [], [])
+                    claims.rooms = [subscription]
+                    claims.roles = []
+                    claims.permissions = []
                     notes.append("the token is for a subscription; the connection token may grant more")
                 }
                 identity = Identity(claims)

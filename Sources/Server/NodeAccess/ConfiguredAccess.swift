@@ -85,7 +85,8 @@ extension Identity {
     init(provenUser user: String, roles: [String] = [], reading room: String? = nil) {
         var claims = TokenClaims()
         if let room { claims.rooms = [RoomName(room)] }
-        (claims.user, claims.roles) = (Array(user.utf8), roles)
+        claims.user = Array(user.utf8)
+        claims.roles = roles
         self.init(claims)
     }
 }

@@ -110,7 +110,8 @@ package final class DiskWatch: Sendable {
     }
 
     private func report(_ condition: DiskCondition) {
-        let (free, path) = (self.free, space?.path ?? directory)
+        let free = self.free
+        let path = space?.path ?? directory
         if condition == .full {
             events.append(
                 kind: "disk",

@@ -17,7 +17,8 @@ package struct FounderDirectory: RestoreDirectory {
 
     /// Throws unless the node's data directory exists and is empty.
     package init(_ configuration: ClusterConfiguration, node own: ClusterConfiguration.Node) throws {
-        (self.configuration, self.own) = (configuration, own)
+        self.configuration = configuration
+        self.own = own
         directory = try NewDirectory(own.dataDirectory)
     }
 
@@ -32,7 +33,8 @@ package struct FounderDirectory: RestoreDirectory {
     package func abandon() { directory.abandon() }
 
     package func openLog() throws -> LogStore<PosixDisk> {
-        let (settings, seed) = (LogSettings(configuration), try SecureRandom.number())
+        let settings = LogSettings(configuration)
+        let seed = try SecureRandom.number()
         return try LogStore.open(disk: PosixDisk(), directory: directory.path, settings: settings, seed: seed).0
     }
 
@@ -43,7 +45,8 @@ package struct FounderDirectory: RestoreDirectory {
     package func found(_ cluster: RestoredCluster, in store: LogStore<PosixDisk>, after index: LogIndex) throws
         -> String
     {
-        let (control, snapshot) = (cluster.control, cluster.controlSnapshot(after: index))
+        let control = cluster.control
+        let snapshot = cluster.controlSnapshot(after: index)
         try store.installSnapshot(
             group: .control,
             descriptor: snapshot.descriptor,

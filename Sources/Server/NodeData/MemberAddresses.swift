@@ -50,12 +50,15 @@ package struct MemberAddresses: Sendable {
         list.nodes.map { node in
             var peer = MeshPeer(name: node.name, host: node.host, port: Int(node.meshPort), node: node.id)
             if let metadata = seen.first(where: { $0.node == node.id })?.metadata {
-                (peer.host, peer.port) = (metadata.host, Int(metadata.meshPort))
+                peer.host = metadata.host
+                peer.port = Int(metadata.meshPort)
             } else if let named = listed.first(where: { $0.id == node.name }) {
-                (peer.host, peer.port) = (named.host, named.meshPort)
+                peer.host = named.host
+                peer.port = named.meshPort
             } else if isRelocated || list.former.contains(where: { $0.id == node.id }) {
                 // While the log is replayed, the list may have nodes that were removed by force later.
-                (peer.host, peer.port) = ("", 0)
+                peer.host = ""
+                peer.port = 0
             }
             return peer
         }

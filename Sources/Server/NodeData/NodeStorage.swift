@@ -92,7 +92,8 @@ package struct NodeStorage: Sendable {
         )
         // An intact write-ahead log that continues no segments at all suggests a mount point without its volume.
         // Groups' folders are numbered; anything else there is a placeholder.
-        let (groups, damages) = (directory + "/groups", recovery.report.damages)
+        let groups = directory + "/groups"
+        let damages = recovery.report.damages
         let lacksSegments = !damages.isEmpty && damages.allSatisfy { $0.kind == .missingEntries }
         if lacksSegments, try !disk.list(groups).contains(where: { $0 == "LOST" || $0.first?.isNumber == true }) {
             try store.close()
@@ -121,7 +122,8 @@ package struct NodeStorage: Sendable {
         let verdict = DirectoryVerdict(stored: former, facts: facts, laxLogs: setup.laxLogs)
         self.verdict = verdict
         let record = verdict.record
-        let (listed, seeds) = (setup.configuration.nodes, setup.join + setup.configuration.gossipSeeds)
+        let listed = setup.configuration.nodes
+        let seeds = setup.join + setup.configuration.gossipSeeds
         let isElsewhere =
             members.map {
                 MemberAddresses.isElsewhere(
@@ -137,7 +139,8 @@ package struct NodeStorage: Sendable {
         where isElsewhere || (verdict.isClone && listed.contains { $0.id == node.name }) {
             members?.gossip[node.id] = nil
         }
-        (self.members, self.isElsewhere) = (members, isElsewhere)
+        self.members = members
+        self.isElsewhere = isElsewhere
         let wasRelocated = try store.readMeta(MemberAddresses.file) != nil
         addresses = MemberAddresses(listed: listed, isRelocated: isElsewhere || wasRelocated)
         let path = WorkingDirectory.absolute(setup.own.dataDirectory)

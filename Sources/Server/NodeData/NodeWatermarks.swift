@@ -121,7 +121,8 @@ package final class NodeWatermarks: Sendable {
         let written = writer.progress.written
         let (hasGrown, watermarks) = state.withLock { state -> (Bool, [UInt8]?) in
             guard state.pending == 0 || now == nil else { return (false, nil) }
-            let (hasGrown, watermarks) = (written != state.sealed, state.peers.takeUnsaved(at: now))
+            let hasGrown = written != state.sealed
+            let watermarks = state.peers.takeUnsaved(at: now)
             state.sealed = written
             state.pending += (hasGrown ? 1 : 0) + (watermarks == nil ? 0 : 1)
             return (hasGrown, watermarks)

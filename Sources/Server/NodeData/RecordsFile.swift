@@ -69,7 +69,8 @@ package struct RecordsFile {
         // The former changes are overwritten next, because a cluster that has lost changes uses revisions again.
         isSaved = !hasChangesFile
         base = (records.revision, writer.count)
-        (changed, changedBytes) = ([:], 0)
+        changed = [:]
+        changedBytes = 0
         return (RecordsFile.name, writer.bytes)
     }
 }

@@ -52,7 +52,8 @@ package final class ClusterQuotas: ClusterQuota {
         let overrides = configuration.roles.map { ($0.name, $0.clusterConnectionsPerUser) }.filter { $0.1 > 0 }
         connectionsPerUserByRole = Dictionary(overrides, uniquingKeysWith: max)
         publishesPerUser = configuration.limits.clusterPublishesPerUser
-        var (rows, limits) = ([String: RoleLimits.Row](), [QuotaKey: Int]())
+        var rows = [String: RoleLimits.Row]()
+        var limits = [QuotaKey: Int]()
         for role in configuration.roles {
             limits[QuotaKey(.roleConnections, Array(role.name.utf8))] = role.clusterConnections
             rows[role.name] = RoleLimits.Row(

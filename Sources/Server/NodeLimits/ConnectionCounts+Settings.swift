@@ -30,7 +30,8 @@ extension UserRates {
 extension AddressRates {
     /// Returns nil if no such limit is configured.
     package convenience init?(_ configuration: ClusterConfiguration) {
-        let (upgrades, publishes) = (configuration.limits.upgradesPerAddress, configuration.limits.publishesPerAddress)
+        let upgrades = configuration.limits.upgradesPerAddress
+        let publishes = configuration.limits.publishesPerAddress
         guard upgrades > 0 || publishes > 0 || configuration.roles.contains(where: { $0.publishesPerAddress > 0 })
         else {
             return nil

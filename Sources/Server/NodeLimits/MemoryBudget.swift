@@ -19,7 +19,8 @@ package struct MemoryBudget {
     private static let ownLimit = Int(clamping: MemoryHeadroom.total())
 
     package init(_ configuration: ClusterConfiguration, memory: Int = MemoryBudget.ownLimit) {
-        let (log, partitions) = (configuration.log, configuration.cluster.partitions)
+        let log = configuration.log
+        let partitions = configuration.cluster.partitions
         let pending = configuration.limits.pendingBytes
         pendingBytes = pending > 0 ? pending : min(max(memory / 16, 4 << 20), 1 << 30)
         let cache = log.cacheSize > 0 ? log.cacheSize : memory / 4

@@ -32,14 +32,17 @@ struct QuotaLedger: Sendable {
         }
 
         mutating func startOver(with own: [QuotaKey: Int]) {
-            (startsOver, changed, spent) = (true, Array(own.keys), own.mapValues { _ in 0 })
+            startsOver = true
+            changed = Array(own.keys)
+            spent = own.mapValues { _ in 0 }
         }
 
         mutating func report(of own: [QuotaKey: Int], at now: Instant) -> QuotaUsage? {
             if let heard = lastHeard, heard + peerTimeout <= now { (lastHeard, changed, spent) = (nil, [], [:]) }
             if changed.count > own.count + extraChangesMax { startOver(with: own) }
             guard startsOver || !changed.isEmpty || nextHeartbeat <= now else { return nil }
-            var (usage, bytes) = (QuotaUsage(startsOver: startsOver), 0)
+            var usage = QuotaUsage(startsOver: startsOver)
+            var bytes = 0
             for key in changed {
                 bytes += key.name.count + 12
                 guard bytes <= reportBytes else { break }
@@ -47,7 +50,8 @@ struct QuotaLedger: Sendable {
                 usage.rows.append(QuotaUsage.Row(key, amount: key.kind.isRate ? amount : UInt64(own[key] ?? 0)))
             }
             changed.removeFirst(usage.rows.count)
-            (startsOver, nextHeartbeat) = (false, now + heartbeatInterval)
+            startsOver = false
+            nextHeartbeat = now + heartbeatInterval
             return usage
         }
     }

@@ -21,7 +21,9 @@ package enum SpareMemory {
     ///   - log: nil in Redis mode.
     ///   - slack: see `TrimPolicy`.
     package static func release(_ log: LogWriter?, slack: @Sendable () -> Int) async throws {
-        var (lull, policy, before) = (Lull(), TrimPolicy(), worked())
+        var lull = Lull()
+        var policy = TrimPolicy()
+        var before = worked()
         for round in 0... {
             for _ in 0..<interval / Lull.seconds {
                 let begun = worked()
@@ -32,7 +34,8 @@ package enum SpareMemory {
                 guard steps.releases else { continue }
                 if resident() <= largestMeasuredHeap { vencejo_release_heap(1 << 20) } else { vencejo_trim_heap() }
             }
-            let (now, size) = (worked(), resident())
+            let now = worked()
+            let size = resident()
             defer { before = now }
             let bytes = threshold(in: round, worked: now - before, residentBytes: size)
             if round == 0 {

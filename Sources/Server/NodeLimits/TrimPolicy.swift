@@ -15,7 +15,8 @@ struct TrimPolicy {
         rounds += 1
         let isOverdue = rounds >= TrimPolicy.mostRoundsWithoutTrim
         guard let threshold, slack - (isOverdue ? 0 : floor) >= threshold else { return false }
-        (floor, rounds) = (slack, 0)
+        floor = slack
+        rounds = 0
         return true
     }
 }

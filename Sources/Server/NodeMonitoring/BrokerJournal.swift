@@ -122,7 +122,8 @@ package struct BrokerJournal: Sendable {
             events.append(kind: "load", text)
             logger.notice("\(text)")
         case .leadershipMoved(let move):
-            let (from, to) = (members.name(of: move.from), members.name(of: move.to))
+            let from = members.name(of: move.from)
+            let to = members.name(of: move.to)
             let text = "\(move.partition) goes from \(from) to \(to), to balance the load"
             events.append(kind: "load", text)
             logger.notice("\(text)")

@@ -23,7 +23,8 @@ package enum OverloadReport {
     }
 
     package static func warnings(of node: String, _ shards: [BrokerStatus]) -> [String] {
-        let (priorities, stages) = (limited(shards).map { "\($0)" }, bottlenecks(shards).map(\.rawValue))
+        let priorities = limited(shards).map { "\($0)" }
+        let stages = bottlenecks(shards).map(\.rawValue)
         guard !priorities.isEmpty else { return [] }
         let cause = stages.isEmpty ? "none on this node" : stages.joined(separator: ", ")
         return [

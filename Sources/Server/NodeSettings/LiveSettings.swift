@@ -130,7 +130,9 @@ package final class LiveSettings: Sendable {
     func commit(_ plan: Plan) {
         // A part that has registered since the plan was made has missed it.
         let late = state.withLock { state -> ArraySlice<RunningPart> in
-            (state.last, state.running, state.wasReloaded) = (plan.file, plan.running, true)
+            state.last = plan.file
+            state.running = plan.running
+            state.wasReloaded = true
             return state.parts.dropFirst(plan.changes.count)
         }
         for change in plan.changes { change() }

@@ -28,7 +28,8 @@ package final class PostgresConnection {
         let values: [LibPQ.Text?] = options.map { UnsafePointer(strdup($0.1)) } + [nil]
         defer { for text in keys + values { free(UnsafeMutablePointer(mutating: text)) } }
         guard let handle = pq.connect(keys, values, 1) else { throw OutboxFailure(reason: "out of memory") }
-        (self.pq, self.handle) = (pq, handle)
+        self.pq = pq
+        self.handle = handle
         _ = pq.setNoticeProcessor(handle, { _, _ in }, nil)
         guard pq.status(handle) == 0, pq.setNonblocking(handle, 1) == 0 else {
             let failure = lastFailure

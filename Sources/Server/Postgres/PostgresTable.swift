@@ -22,7 +22,10 @@ package final class PostgresTable: Sendable {
 
     /// - Parameter onNotify: called when there may be new rows.
     package init(url: String, table: String, channel: String, onNotify: @escaping @Sendable () -> Void) {
-        (self.url, sql, self.channel, self.onNotify) = (url, OutboxSQL(table: table), channel, onNotify)
+        self.url = url
+        sql = OutboxSQL(table: table)
+        self.channel = channel
+        self.onNotify = onNotify
     }
 
     /// Connects if necessary, and completes within a bounded time. After a failure, the rows may or may not be deleted.

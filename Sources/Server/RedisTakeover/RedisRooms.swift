@@ -76,11 +76,13 @@ final class RedisRooms {
     /// Makes one pass over all rooms. Returns how many messages were new.
     func copy() async throws -> Int {
         let layout = try await SourceLayout(redis, topology)
-        (epochs, copied) = ([:], 0)
+        epochs = [:]
+        copied = 0
         if topology == .sharded, owners == nil { owners = SlotMap(hashing: layout.masters.map(\.address)) }
         report { ($0.rooms, $0.consumers) = (0, 0) }
         for next in layout.masters {
-            (master, hasGaps) = (next, false)
+            master = next
+            hasGaps = false
             try await forEach(names.streamPattern) { try await copy($0) }
             if hasGaps { try await forEach(names.messagePattern) { try await copyKeys($0) } }
         }

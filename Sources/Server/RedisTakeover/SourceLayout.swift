@@ -27,7 +27,8 @@ struct SourceLayout: Equatable {
                 // <id> <address> <flags> <master> <ping> <pong> <epoch> <link> <slots>…
                 let lines = (nodes.text ?? "").split(whereSeparator: \.isNewline).map { $0.split(separator: " ") }
                 let own = lines.first { $0.count > 8 && $0[2].hasPrefix("myself") } ?? []
-                (master.epoch, master.slots) = (own.dropFirst(6).first, Array(own.dropFirst(8)))
+                master.epoch = own.dropFirst(6).first
+                master.slots = Array(own.dropFirst(8))
             }
             masters.append(master)
         }

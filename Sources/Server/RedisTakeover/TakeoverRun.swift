@@ -32,7 +32,8 @@ package final class TakeoverRun: Sendable {
         let isDone = await node.record() == nil
         return progress.withLock { progress in
             if progress.state == .redis, isDone {
-                (progress.state, progress.failure) = (.done, nil)
+                progress.state = .done
+                progress.failure = nil
             } else if progress.state == .redis, begins {
                 progress = TakeoverReport(state: .copying)
                 Task { await run() }

@@ -171,7 +171,8 @@ package struct MessageBody: Equatable, Sendable {
                 }
                 var sender: Sender?
                 if flags & (MessageBody.signed | MessageBody.signedForRoom) != 0 {
-                    let (user, client) = (try part("sender"), try part("sender"))
+                    let user = try part("sender")
+                    let client = try part("sender")
                     sender = Sender(user: user, client: client, info: try part("sender"))
                     if flags & MessageBody.signedForRoom != 0 { sender?.roomInfo = try part("sender") }
                 }

@@ -57,7 +57,8 @@ package struct ClusterCut: Equatable, Sendable {
             }
         }
         let all = (0...UInt32(partitions + keyPartitions)).map(GroupID.init(rawValue:))
-        (groups, leaders) = (all.compactMap { found[$0]?.cut }, all.compactMap { found[$0]?.leader })
+        groups = all.compactMap { found[$0]?.cut }
+        leaders = all.compactMap { found[$0]?.leader }
         return all.filter { found[$0] == nil }
     }
 }

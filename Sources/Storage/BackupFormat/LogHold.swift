@@ -49,7 +49,9 @@ package struct LogHold: Sendable {
     package mutating func noteStored(_ kind: Kind) {
         guard let pin = pending.take() else { return }
         switch kind {
-        case .series: (series, single) = (pin, nil)
+        case .series:
+            series = pin
+            single = nil
         case .single: single = pin
         }
     }
@@ -77,7 +79,9 @@ package struct LogHold: Sendable {
 
     /// The group's log is replaced or discarded, so earlier requests no longer apply.
     package mutating func forget(_ group: GroupID) {
-        (wanted[group], granted[group], wantedAtCut[group]) = (nil, nil, nil)
+        wanted[group] = nil
+        granted[group] = nil
+        wantedAtCut[group] = nil
     }
 
     /// Returns what no backup needs any more.
@@ -158,6 +162,7 @@ package struct LogHold: Sendable {
             return pin
         }
         let pins = try bytes.decoded { (reader) throws(DecodeError) in [try read(&reader), try read(&reader)] }
-        (series, single) = (pins[0], pins[1])
+        series = pins[0]
+        single = pins[1]
     }
 }

@@ -37,11 +37,17 @@ package struct LogFileScan {
 
     /// Expects a segment that begins with `entries`.
     package init(segment entries: ClosedRange<LogIndex>, group: GroupID, incarnation: UInt64, size: Int) {
-        (self.group, self.incarnation, self.size, step) = (group, incarnation, size, .segmentHeader(entries))
+        self.group = group
+        self.incarnation = incarnation
+        self.size = size
+        step = .segmentHeader(entries)
     }
 
     package init(snapshot index: LogIndex, group: GroupID, incarnation: UInt64, size: Int) {
-        (self.group, self.incarnation, self.size, step) = (group, incarnation, size, .snapshotHead(index))
+        self.group = group
+        self.incarnation = incarnation
+        self.size = size
+        step = .snapshotHead(index)
     }
 
     /// Takes the next bytes, and calls `body` for each part that they complete.
@@ -88,7 +94,8 @@ package struct LogFileScan {
             guard header.group == group, header.incarnation == incarnation, header.first == entries.lowerBound,
                 header.last >= entries.upperBound, size <= LogLimits.segmentFile
             else { throw .malformed("segment header") }
-            (step, nextIndex) = (.blockHead(header), header.first)
+            step = .blockHead(header)
+            nextIndex = header.first
         case .blockHead(let header):
             step = .block(header, try SegmentBlock.decode(raw, at: 0, of: header))
             return 0

@@ -31,7 +31,9 @@ package struct ClusterAdmin: Sendable {
         package var reason: String
 
         package init(node: ClusterConfiguration.Node, report: StatusReport? = nil, reason: String = "") {
-            (self.node, self.report, self.reason) = (node, report, reason)
+            self.node = node
+            self.report = report
+            self.reason = reason
         }
 
         /// The node is running, but does not participate until it has reached its peers.

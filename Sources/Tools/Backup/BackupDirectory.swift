@@ -26,7 +26,8 @@ final class BackupDirectory {
         guard BackupDirectory.exists(path) else { return nil }
         var path = path
         while S3Path(path) != nil, path.hasSuffix("/"), path != "s3://" { path.removeLast() }
-        (self.path, self.keys) = (path, keys)
+        self.path = path
+        self.keys = keys
     }
 
     /// S3 has no directories: whatever is not named like a backup is a prefix.
@@ -58,7 +59,8 @@ final class BackupDirectory {
         }
         func path(_ time: Timestamp, since: UInt64?) -> String {
             var named = header
-            (named.cut.time, named.since) = (time, since)
+            named.cut.time = time
+            named.since = since
             return "\(self.path)/\(BackupDirectory.name(of: named))"
         }
         func isTaken(_ time: Timestamp) -> Bool {

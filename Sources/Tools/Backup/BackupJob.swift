@@ -34,7 +34,9 @@ package struct BackupJob {
     package init(to destination: String?, command: String?, keys: BackupKeySource, version: String) {
         path = destination == "-" ? nil : destination
         isDirectory = path.map(BackupDirectory.exists) ?? false
-        (toCommand, keySource, self.version) = (command, keys, version)
+        toCommand = command
+        keySource = keys
+        self.version = version
     }
 
     /// Whether a nonexistent path was clearly meant as a directory, for example on a volume that is not mounted.

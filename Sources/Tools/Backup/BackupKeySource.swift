@@ -10,7 +10,8 @@ package struct BackupKeySource {
     private let requireEncryption: Bool
 
     package init(keyFile: String?, requireEncryption: Bool) {
-        (self.keyFile, self.requireEncryption) = (keyFile, requireEncryption)
+        self.keyFile = keyFile
+        self.requireEncryption = requireEncryption
     }
 
     package func load() throws -> BackupKeys {

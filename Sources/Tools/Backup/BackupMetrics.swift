@@ -21,7 +21,9 @@ package struct BackupMetrics {
         var value: Double
 
         package init(name: String, help: String, value: Double) {
-            (self.name, self.help, self.value) = (name, help, value)
+            self.name = name
+            self.help = help
+            self.value = value
         }
     }
 

@@ -64,7 +64,9 @@ package struct BackupNodes: Sendable {
                     + (time > 0 ? "after \(UTCText.of(time))" : "of any age")
             )
         }
-        (self.cluster, clusterID, self.completeUntil) = (cluster, id, completeUntil)
+        self.cluster = cluster
+        clusterID = id
+        self.completeUntil = completeUntil
         site = BackupSite(configuration)
     }
 

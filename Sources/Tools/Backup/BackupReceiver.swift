@@ -50,7 +50,8 @@ struct BackupReceiver: Sendable {
             close(ends[1])
             throw BackupFailure("/bin/sh", code)
         }
-        (descriptor, pid) = (ends[1], child)
+        descriptor = ends[1]
+        pid = child
     }
 
     /// Closes the command's input and waits for it to exit. Throws if it fails.

@@ -62,7 +62,8 @@ struct BackupRun {
                     await nodes.close(id, except: Set(plan.parts.map(\.node)))
                     var header = BackupHeader(id: id, since: last?.header.id, program: version, cut: cut)
                     (header.clusterID, header.sinceTime) = (nodes.clusterID, last?.header.cut.time)
-                    (header.site, header.completeUntil) = (nodes.site, nodes.completeUntil)
+                    header.site = nodes.site
+                    header.completeUntil = nodes.completeUntil
                     let files = try await write(plan, header, to: try open(header, plan.bytes))
                     await nodes.close(id, stored: kind)
                     warnOfGaps(in: plan)

@@ -47,12 +47,16 @@ final class BackupTarget {
     init(path: String, expectedSize: Int = 0) throws {
         if let object = S3Path(path) {
             let upload = try S3Upload(object, expectedSize: expectedSize)
-            (kind, name, descriptor) = (.upload(upload), path, -1)
+            kind = .upload(upload)
+            name = path
+            descriptor = -1
             BackupTarget.undo.withLock { [abandon = upload.abandon] in $0 = abandon }
             return
         }
         let file = try PartialFile(path)
-        (kind, name, descriptor) = (.file(file), path, file.descriptor)
+        kind = .file(file)
+        name = path
+        descriptor = file.descriptor
         BackupTarget.undo.withLock { $0 = { file.remove() } }
     }
 
@@ -65,13 +69,17 @@ final class BackupTarget {
         // If the command exits early, the write must fail instead of killing this process.
         signal(SIGPIPE, SIG_IGN)
         let receiver = try BackupReceiver(command, name: name)
-        (kind, self.name, descriptor) = (.command(receiver), "\(name), to the command", receiver.descriptor)
+        kind = .command(receiver)
+        self.name = "\(name), to the command"
+        descriptor = receiver.descriptor
         BackupTarget.undo.withLock { $0 = { receiver.stop() } }
     }
 
     init() {
         signal(SIGPIPE, SIG_IGN)
-        (kind, name, descriptor) = (.output, "standard output", STDOUT_FILENO)
+        kind = .output
+        name = "standard output"
+        descriptor = STDOUT_FILENO
     }
 
     /// Encrypts all further writes. Nil disables encryption.
@@ -150,7 +158,9 @@ final class BackupSource {
         if let object {
             // Often, only the header is needed. This is enough to decrypt it.
             let first = try object.read((1 << 20) + 4096, at: 0)
-            (descriptor, fetched, size) = (-1, first.bytes[...], first.size)
+            descriptor = -1
+            fetched = first.bytes[...]
+            size = first.size
             return
         }
         descriptor = path == "-" ? STDIN_FILENO : open(path, O_RDONLY | O_CLOEXEC)

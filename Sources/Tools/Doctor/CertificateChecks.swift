@@ -59,7 +59,9 @@ enum CertificateChecks {
         until verifier: TLSSession
     ) throws(OpenSSLError) {
         try client.start()
-        var (sender, receiver, plain) = (client, server, [UInt8]())
+        var sender = client
+        var receiver = server
+        var plain = [UInt8]()
         while !verifier.isConnected {
             let flight = sender.takeOutput()
             precondition(!flight.isEmpty, "a handshake either advances or fails")

@@ -67,7 +67,8 @@ enum DiskChecks {
     static func fileSystem(_ type: String?, _ directory: String) -> Finding {
         let check = Check("disk", "data_dir")
         guard let type else { return check(.unchecked, "\(directory) is writable, but its file system is unknown") }
-        let (detail, fix) = ("\(directory) is on \(type)", "Put data_dir on a persistent block device")
+        let detail = "\(directory) is on \(type)"
+        let fix = "Put data_dir on a persistent block device"
         switch type.prefix(while: { $0 != "." }) {
         case "tmpfs", "ramfs": return check(.failed, "\(detail), which a reboot erases", fix: fix)
         case "overlay": return check(.warning, "\(detail), which is deleted with its container", fix: fix)
@@ -79,7 +80,8 @@ enum DiskChecks {
 
     static func syncs(_ times: [Interval]) -> Finding {
         let times = times.sorted()
-        let (median, slowest) = (times[times.count / 2], times[times.count - 1])
+        let median = times[times.count / 2]
+        let slowest = times[times.count - 1]
         let isSlow = median > .milliseconds(10) || slowest > .milliseconds(250)
         return Check("disk", "sync")(
             median > .milliseconds(100) ? .failed : isSlow ? .warning : .ok,
@@ -90,7 +92,9 @@ enum DiskChecks {
 
     private static func measureSyncs(_ file: Int32) -> Finding {
         let block = (0..<512).map { _ in UInt64.random(in: 0 ... .max) }
-        let (size, count, deadline) = (block.count * 8, 200, MonotonicClock.now() + .seconds(2))
+        let size = block.count * 8
+        let count = 200
+        let deadline = MonotonicClock.now() + .seconds(2)
         // As in the log. If this fails for lack of space, so do the writes.
         posix_fallocate(file, 0, size * count)
         var times: [Interval] = []

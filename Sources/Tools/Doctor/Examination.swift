@@ -21,7 +21,9 @@ package struct Examination {
         let names = await NameChecks(resolving: hosts + [configuration.admin.host])
         let local = nodes.first { nodes.count == 1 || names.bindAddress($0.host) != nil }
         guard let own = configuration.node(id: name ?? local?.id ?? "") else { return nil }
-        (self.configuration, self.own, self.names) = (configuration, own, names)
+        self.configuration = configuration
+        self.own = own
+        self.names = names
     }
 
     /// - Parameter wait: how long to wait for the other machines, while answering their probes.

@@ -33,11 +33,14 @@ struct KernelChecks {
         let (limit, source): (UInt64?, String)
         if let process {
             let row = SystemText.rows("/proc/\(process)/limits").first { $0.starts(with: ["Max", "open", "files"]) }
-            (limit, source) = (row?.dropFirst(3).first.flatMap { UInt64($0) }, "the running node")
+            limit = row?.dropFirst(3).first.flatMap { UInt64($0) }
+            source = "the running node"
         } else if account.isUnit {
-            (limit, source) = (account.openFiles, "the systemd unit")
+            limit = account.openFiles
+            source = "the systemd unit"
         } else {
-            (limit, source) = (DescriptorLimit.raise().soft, "a node started from this shell")
+            limit = DescriptorLimit.raise().soft
+            source = "a node started from this shell"
         }
         guard let limit else { return check(.unchecked, "cannot read the limit of \(source)") }
         let effective = min(limit, read("fs.nr_open").first ?? .max)
@@ -51,7 +54,8 @@ struct KernelChecks {
         typealias Query = @convention(c) (UnsafeMutableRawPointer) -> Int32
         guard let query = dlsym(nil, "adjtimex") else { return check(.unchecked, "the C library has no adjtimex") }
         var timex = [Int64](repeating: 0, count: 64)
-        let (state, timeError) = (unsafeBitCast(query, to: Query.self)(&timex), 5)
+        let state = unsafeBitCast(query, to: Query.self)(&timex)
+        let timeError = 5
         guard state >= 0 else { return check(.unchecked, "adjtimex: \(ProbeError())") }
         return state != timeError
             ? check(.ok, "the kernel's clock is synchronized")
@@ -60,7 +64,8 @@ struct KernelChecks {
 
     /// Judges the last number, which is the maximum where there are several.
     private func sysctl(_ name: String, atLeast needed: Int, for purpose: String) -> Finding {
-        let (check, values) = (Check("kernel", name), read(name))
+        let check = Check("kernel", name)
+        let values = read(name)
         guard let value = values.last else { return check(.unchecked, "cannot be read") }
         return check(
             value < needed ? .warning : .ok,
@@ -71,7 +76,8 @@ struct KernelChecks {
 
     private var ephemeralPorts: Finding {
         let name = "net.ipv4.ip_local_port_range"
-        let (check, range) = (Check("kernel", name), read(name))
+        let check = Check("kernel", name)
+        let range = read(name)
         guard range.count == 2, range[0] <= range[1] else { return check(.unchecked, "cannot be read") }
         let count = range[1] - range[0] + 1
         let detail = "\(count) ports for outgoing connections"

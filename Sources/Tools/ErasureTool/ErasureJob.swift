@@ -110,7 +110,8 @@ package struct ErasureJob {
     }
 
     func result(of subject: Subject, messages: UInt64, deadLetters: Int) -> String {
-        let (first, second) = (ErasureJob.counted(messages, "message"), ErasureJob.counted(deadLetters, "dead letter"))
+        let first = ErasureJob.counted(messages, "message")
+        let second = ErasureJob.counted(deadLetters, "dead letter")
         let text = isDryRun ? "Would erase \(first) and \(second)." : "Erased \(first) and \(second)."
         guard case .room(let room) = subject else { return text }
         if messages > 0 { return "\(text) Changes, and markers of earlier erasures, count as messages." }

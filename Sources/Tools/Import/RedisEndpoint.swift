@@ -44,7 +44,8 @@ package struct RedisEndpoint: Sendable {
     /// One of the servers of Redis mode, which all have the login of `url`.
     package init(_ url: RedisURL, host: String, port: Int, of redis: ClusterConfiguration.Redis) {
         self.init(url)
-        (self.host, self.port) = (host, port)
+        self.host = host
+        self.port = port
         guard url.isTLS else { return }
         tls = TLSFiles(authorities: redis.tlsAuthorities, certificate: redis.tlsCertificate, key: redis.tlsKey)
         tls?.alias = redis.tlsAlias
@@ -64,7 +65,8 @@ extension RedisEndpoint {
     package static func all(of configuration: ClusterConfiguration) -> [RedisEndpoint] {
         configuration.nodes.filter { $0.respPort != 0 }.map { node in
             var url = RedisURL()
-            (url.host, url.port) = (node.host, node.respPort)
+            url.host = node.host
+            url.port = node.respPort
             url.password = configuration.resp.password.text
             url.isTLS = configuration.needsTLS(node)
             return RedisEndpoint(url)

@@ -15,7 +15,8 @@ package struct DirectoryOwner {
         guard geteuid() == 0 else { return nil }
         var (base, rest) = (path.hasPrefix("/") ? "/" : "./", path.split(separator: "/")[...])
         while let name = rest.first, access(base + name, F_OK) == 0 { base += rest.removeFirst() + "/" }
-        (self.base, created) = (base, rest.first.map(String.init))
+        self.base = base
+        created = rest.first.map(String.init)
         guard stat(base, &owner) == 0 else { return nil }
     }
 

@@ -43,7 +43,9 @@ package struct RestoreJob {
 
     /// - Parameter files: a full backup, followed by its incremental backups in order; or a directory of backups.
     package init(files: [String], keys: BackupKeySource, host: any RestoreHost) {
-        (self.files, keySource, self.host) = (files, keys, host)
+        self.files = files
+        keySource = keys
+        self.host = host
     }
 
     // MARK: A new cluster

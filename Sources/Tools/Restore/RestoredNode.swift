@@ -95,23 +95,33 @@ struct RestoredNode: Sendable {
         own.cluster.backplane = .cluster
         own.cluster.id = ""
         var node = ClusterConfiguration.Node()
-        (node.id, node.dataDirectory) = (name, directory)
+        node.id = name
+        node.dataDirectory = directory
         own.nodes = [node]
         own.region = .init()
-        (own.auth, own.tls, own.admin, own.mesh) = (.init(), .init(), .init(), .init())
-        (own.roles, own.log.minFreeDisk) = ([], 0)
+        own.auth = .init()
+        own.tls = .init()
+        own.admin = .init()
+        own.mesh = .init()
+        own.roles = []
+        own.log.minFreeDisk = 0
         // Backends must not receive events about this node, or the backup's messages a second time.
-        (own.webhooks, own.lifecycle.stream) = ([], "")
+        own.webhooks = []
+        own.lifecycle.stream = ""
         for index in own.pusherApps.indices { own.pusherApps[index].webhookURL = "" }
         let secret = try SecureRandom.bytes(count: 32).map { String($0, radix: 16) }.joined()
-        (own.auth.tokenSecret, own.resp.password, own.admin.password) = (Secret(secret), Secret(secret), Secret(secret))
+        own.auth.tokenSecret = Secret(secret)
+        own.resp.password = Secret(secret)
+        own.admin.password = Secret(secret)
         return own
     }
 
     private static func withFreePorts(_ configuration: ClusterConfiguration) throws -> ClusterConfiguration {
         var own = configuration
         let ports = try freePorts(3)
-        (own.nodes[0].gatewayPort, own.nodes[0].respPort, own.nodes[0].adminPort) = (ports[0], ports[1], ports[2])
+        own.nodes[0].gatewayPort = ports[0]
+        own.nodes[0].respPort = ports[1]
+        own.nodes[0].adminPort = ports[2]
         return own
     }
 

@@ -137,10 +137,14 @@ struct RoomRestore: Sendable {
         let gone = filter.messages(of: room, in: state)
         var rows = state.table(of: room)
         rows.erase(gone)
-        (table, erased) = (rows, gone)
+        table = rows
+        erased = gone
         self.letters = letters
         self.origins = origins
-        (self.job, self.room, self.state, self.logs) = (job, room, state, logs)
+        self.job = job
+        self.room = room
+        self.state = state
+        self.logs = logs
     }
 
     private mutating func run() async throws -> Outcome {
@@ -177,7 +181,8 @@ struct RoomRestore: Sendable {
         let stream = StreamRestore(room, in: state, to: job.target)
         let hasExpired = stream?.hasExpired(at: began) == true
         var missing = MissingMessages()
-        var (offset, count) = (UInt64(1), 0)
+        var offset = UInt64(1)
+        var count = 0
         // An erasure names an offset, which a scheduled message did not have yet.
         let firstOverdue = state.head(of: room).next
         var possiblyErased: Set<UInt64> = []
@@ -226,7 +231,8 @@ struct RoomRestore: Sendable {
 
     /// Nil unless the room is editable in the backup, or has changes from when it was.
     private func foldedMessages() throws -> [Publication]? {
-        var (hasChanges, offset) = (state.isEditable(room), UInt64(1))
+        var hasChanges = state.isEditable(room)
+        var offset = UInt64(1)
         while !hasChanges, state.mayHaveChanges, let page = try savedPage(from: &offset, []) {
             hasChanges = page.contains { MessageBody.isChange($0.body) }
         }

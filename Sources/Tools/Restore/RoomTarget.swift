@@ -60,7 +60,8 @@ struct AdminRooms: RoomTarget {
     }
 
     func call(_ call: RestoreCall) async throws -> RestoreAnswer {
-        let (body, deadline) = (call.encoded(), MonotonicClock.now() + retryTimeout)
+        let body = call.encoded()
+        let deadline = MonotonicClock.now() + retryTimeout
         var reason = ""
         repeat {
             for client in clients {

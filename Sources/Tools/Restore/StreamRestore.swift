@@ -13,7 +13,9 @@ struct StreamRestore {
         guard let saved = state.stream(of: room, at: state.now), !saved.isDeleted else { return nil }
         let head = state.head(of: room, at: state.now)
         guard saved.options != StreamOptions() || saved.end != nil || head.first == head.next else { return nil }
-        (self.saved, self.room, self.target) = (saved, room, target)
+        self.saved = saved
+        self.room = room
+        self.target = target
     }
 
     /// A time to live starts over, but a fixed date stays.
@@ -28,7 +30,8 @@ struct StreamRestore {
 
     private func send(_ action: StreamCommand.Action, closes: Bool) async throws -> Bool {
         var command = StreamCommand(action, by: Author(.backend))
-        (command.options, command.closes) = (saved.options, closes)
+        command.options = saved.options
+        command.closes = closes
         guard case .stream(let receipt) = try await target.call(.operation([.stream(room, command)])).outcomes.first
         else { throw RoomRefusal(description: "its partition has too many rooms") }
         return receipt.verdict == .applied || receipt.verdict == .unchanged

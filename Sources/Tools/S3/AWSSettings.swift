@@ -38,7 +38,8 @@ struct AWSSettings {
         guard let profile = sections[name] ?? (name == "default" ? [:] : nil) else {
             throw S3Failure(description: "$AWS_PROFILE: neither ~/.aws/credentials nor ~/.aws/config has \(name)")
         }
-        (self.environment, self.profile) = (environment, profile)
+        self.environment = environment
+        self.profile = profile
         services = profile["services"].flatMap { sections["services \($0)"] } ?? [:]
     }
 

@@ -30,7 +30,8 @@ final class S3Bucket: Sendable {
     private let clients = Lock([String: HTTPClient]())
 
     private init(_ name: String, _ settings: AWSSettings) {
-        (self.name, self.settings) = (name, settings)
+        self.name = name
+        self.settings = settings
         state = Lock(State(region: settings.region))
         // OpenSSL may write to a connection that was cut.
         signal(SIGPIPE, SIG_IGN)
@@ -109,7 +110,8 @@ final class S3Bucket: Sendable {
     private func client(for url: HTTPURL) throws -> HTTPClient {
         if let known = clients.withLock({ $0[url.origin] }) { return known }
         var options = HTTPClient.Options()
-        (options.bodyMax, options.caFile) = (S3Path.partSize, settings["ca_bundle"] ?? "")
+        options.bodyMax = S3Path.partSize
+        options.caFile = settings["ca_bundle"] ?? ""
         options.proxies = ProxyRules(environment: settings.environment, except: [])
         do {
             // A signature does not survive a redirect. Truncated answers are noticed by their content.

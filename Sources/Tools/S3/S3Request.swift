@@ -41,7 +41,9 @@ struct S3Request {
         let path = key.isEmpty && !root.isEmpty ? root : root + "/" + S3Request.escaped(key, keeping: "/")
         let (date, payload) = (UTCText.of(time).filter { $0 != ":" && $0 != "-" }, try hash(body))
         var headers = headers
-        (headers["host"], headers["x-amz-date"], headers["x-amz-content-sha256"]) = (host, date, payload)
+        headers["host"] = host
+        headers["x-amz-date"] = date
+        headers["x-amz-content-sha256"] = payload
         headers["x-amz-security-token"] = credentials.token
         let sorted = headers.sorted { $0.key < $1.key }
         let (names, lines) = (sorted.map(\.key).joined(separator: ";"), sorted.map { "\($0.key):\($0.value)\n" })

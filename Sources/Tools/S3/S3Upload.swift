@@ -40,7 +40,9 @@ package final class S3Upload {
         guard let id = try path.send(start).text("UploadId") else {
             throw S3Failure(description: "\(path): the store has not begun an upload")
         }
-        (self.path, self.id, partSize) = (path, id, S3Upload.partSize(for: expectedSize))
+        self.path = path
+        self.id = id
+        partSize = S3Upload.partSize(for: expectedSize)
         abandon = { try? S3Upload.abort(id, of: path, attempts: 2) }
         part.reserveCapacity(partSize)
         do {

@@ -127,7 +127,8 @@ package final class SpanExporter: SpanSink, @unchecked Sendable {
         var lost = count
         switch result {
         case .success(let response) where (200..<300).contains(response.status):
-            (lost, mayRetry) = (min(count, SpanExporter.rejectedSpans(in: response.body)), false)
+            lost = min(count, SpanExporter.rejectedSpans(in: response.body))
+            mayRetry = false
             if lost > 0 { problem = "the collector has rejected \(lost) of \(count) spans" }
         case .success(let response):
             problem = "the collector has answered \(response.status)"
@@ -140,7 +141,8 @@ package final class SpanExporter: SpanSink, @unchecked Sendable {
             warn(problem)
         }
         if mayRetry, !isFlushing, failures + 1 < SpanExporter.attemptsMax {
-            (failures, due) = (failures + 1, now + .seconds(pause))
+            failures = failures + 1
+            due = now + .seconds(pause)
             return
         }
         failures = 0

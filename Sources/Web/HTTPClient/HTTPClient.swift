@@ -176,7 +176,8 @@ package final class HTTPClient: @unchecked Sendable {
     private func client(isDirect: Bool) -> HTTPClient {
         guard isDirect else { return self }
         var options = options
-        (options.proxies, options.isPrivateOnly) = (ProxyRules(), true)
+        options.proxies = ProxyRules()
+        options.isPrivateOnly = true
         unproxied = unproxied ?? (try? HTTPClient(url, options, for: purpose, on: shard))
         return unproxied ?? self
     }

@@ -40,7 +40,8 @@ extension ClientSession {
 
     /// Begins or ends the visit in the lifecycle room, as the room's namespace says.
     final func reportIfWanted(_ row: Int) {
-        let (stay, isWanted) = (memberships[row].stay, edge.namespaces[memberships[row].namespace].reportsMembers)
+        let stay = memberships[row].stay
+        let isWanted = edge.namespaces[memberships[row].namespace].reportsMembers
         guard isReported, stay != .none, isWanted != stay.contains(.reported) else { return }
         memberships[row].stay.formSymmetricDifference(.reported)
         let reason = isWanted ? [] : ClientSession.member("reason", "unsubscribed".utf8)

@@ -64,7 +64,8 @@ package struct GatewayNamespace: Sendable, Equatable {
             deniesByDefault: deniesByDefault
         )
         if !privatePrefixes.isEmpty { rules.privatePrefixes = PrefixIndex(privatePrefixes) }
-        (rules.hasSubscribeHook, rules.hasPublishHook) = (hooks.subscribe != nil, hooks.publish != nil)
+        rules.hasSubscribeHook = hooks.subscribe != nil
+        rules.hasPublishHook = hooks.publish != nil
         return rules
     }
 }

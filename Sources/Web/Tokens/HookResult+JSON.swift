@@ -31,7 +31,8 @@ extension HookResult {
     }
 
     private mutating func readPublication(_ members: JSONMembers) throws(TokenRefusal) {
-        (idempotencyKey, key) = (members.text("idempotency_key") ?? [], members.text("key") ?? [])
+        idempotencyKey = members.text("idempotency_key") ?? []
+        key = members.text("key") ?? []
         guard max(idempotencyKey.count, key.count) <= HookResult.keyMax else {
             throw TokenRefusal(.malformed, "key or idempotency_key has more than \(HookResult.keyMax) bytes")
         }

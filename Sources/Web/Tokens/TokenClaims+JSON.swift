@@ -163,7 +163,8 @@ extension TokenClaims {
             guard let dot = member.firstIndex(of: "."), let inner = object.object(String(member[..<dot])) else {
                 return
             }
-            (object, member) = (inner, String(member[member.index(after: dot)...]))
+            object = inner
+            member = String(member[member.index(after: dot)...])
         }
         guard let strings = object.strings(member), strings.count <= TokenClaims.countMax else {
             return ignored.append(

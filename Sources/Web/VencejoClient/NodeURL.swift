@@ -27,7 +27,10 @@ struct NodeURL: Equatable, Sendable {
             url.isSecure || !usesTLS
         else { return nil }
         var next = self
-        (next.host, next.port, next.target, next.usesTLS) = (url.host, url.port, url.target, url.isSecure)
+        next.host = url.host
+        next.port = url.port
+        next.target = url.target
+        next.usesTLS = url.isSecure
         return next
     }
 }

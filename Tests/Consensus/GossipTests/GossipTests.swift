@@ -84,7 +84,8 @@ import Testing
         let b = try TestGossip("b", port: ports[1], settings: settings)
         let seeds = ["nowhere.invalid:1", "127.0.0.1:\(ports[0])", "127.0.0.1:\(ports[1])", "127.0.0.1:\(ports[2])"]
         try await a.start(seeds: seeds)
-        let (unknown, silent) = ("nowhere.invalid:1: unknown host", seeds[1...].map { "\($0): no answer" })
+        let unknown = "nowhere.invalid:1: unknown host"
+        let silent = seeds[1...].map { "\($0): no answer" }
         #expect(try await eventually { (try? await a.onLoop { $0.silentSeeds }) == [unknown, silent[1], silent[2]] })
         try await b.start(seeds: seeds)
         #expect(try await eventually { (try? await a.onLoop { $0.silentSeeds }) == [unknown, silent[2]] })
@@ -130,8 +131,10 @@ import Testing
         #expect(try await thief.live() == ["t"])
         #expect(try await other.live() == ["o"])
         #expect(try await a.live() == ["a", "f"])
-        #expect(a.events == ["joined f"] && friend.events == ["joined a"])
-        #expect(thief.events.isEmpty && other.events.isEmpty)
+        #expect(a.events == ["joined f"])
+        #expect(friend.events == ["joined a"])
+        #expect(thief.events.isEmpty)
+        #expect(other.events.isEmpty)
         let counters = try await a.counters()
         #expect(counters.decodeErrors == 0, "nothing of theirs was decoded")
         #expect(try await a.statistics()[.forged] == 0)
@@ -213,7 +216,8 @@ import Testing
     @Test("one node's sent counters match the other's received counters")
     func figures() async throws {
         try await withGossip(["a", "b"]) { nodes in
-            let (a, b) = (nodes[0], nodes[1])
+            let a = nodes[0]
+            let b = nodes[1]
             #expect(try await eventually { try await a.statistics().datagramsOut >= 5 })
             await a.gossip.stop()
             let sent = try await a.statistics()
@@ -221,9 +225,12 @@ import Testing
             #expect(try await eventually { try await b.statistics().datagramsIn == arriving })
             let received = try await b.statistics()
             #expect(received.datagramBytesIn == sent.datagramBytesOut)
-            #expect(received.framesIn == sent.framesOut && received.streamBytesIn == sent.streamBytesOut)
-            #expect(sent.framesOut > 0 && sent.datagramsIn > 0)
-            #expect(sent.streamsAccepted > 0 && received.streamsDialled > 0)
+            #expect(received.framesIn == sent.framesOut)
+            #expect(received.streamBytesIn == sent.streamBytesOut)
+            #expect(sent.framesOut > 0)
+            #expect(sent.datagramsIn > 0)
+            #expect(sent.streamsAccepted > 0)
+            #expect(received.streamsDialled > 0)
             let counters = try await a.counters()
             #expect(counters.packetsOut == sent.datagramsOut)
             let overhead = UInt64(GossipSeal.overhead)
@@ -236,7 +243,8 @@ import Testing
             let bytes = figures.statistics.datagramBytesIn
             #expect(lines.contains("gossip_bytes_in_total{node=\"b\",over=\"datagram\"} \(bytes)"))
             #expect(lines.contains("gossip_refused_total{node=\"b\",reason=\"unknown_key\"} 0"))
-            #expect(figures.members.count == 2 && lines.contains { $0.hasPrefix("gossip_members{node=\"b\"") })
+            #expect(figures.members.count == 2)
+            #expect(lines.contains { $0.hasPrefix("gossip_members{node=\"b\"") })
         }
     }
 }
@@ -324,7 +332,9 @@ import Testing
     @Test("connections beyond the limit displace the oldest, and a frame above the limit is not waited for")
     func limits() async throws {
         var settings = GossipSettings()
-        (settings.maxStreams, settings.maxFrame, settings.streamTimeout) = (2, 100, .seconds(600))
+        settings.maxStreams = 2
+        settings.maxFrame = 100
+        settings.streamTimeout = .seconds(600)
         try await withGossip(["a"], settings: settings) { nodes in
             let sockets = try (0..<3).map { _ in try RawSocket(port: nodes[0].port) }
             #expect(try await eventually { try await nodes[0].statistics().streamsDropped >= 1 })

@@ -49,10 +49,13 @@ private final class Triangle: Sendable {
 
     init(tls: TLSContext? = nil, withoutDetours old: String = "") async throws {
         path = try Path(to: ports[2])
-        let (names, ports, pathPort) = (["a", "b", "c"], ports, path.listener.localPort)
+        let names = ["a", "b", "c"]
+        let ports = ports
+        let pathPort = path.listener.localPort
         let nodes = zip(names, ports).map { name, port in
             var settings = MeshSettings()
-            (settings.tls, settings.detourAfter) = (tls, name == old ? nil : .milliseconds(500))
+            settings.tls = tls
+            settings.detourAfter = name == old ? nil : .milliseconds(500)
             let peers = zip(names, ports).map { peer($0, name == "a" && $0 == "c" ? pathPort : $1) }
             return TestNode(identity(name), port: port, peers: peers, settings: settings)
         }
@@ -103,7 +106,8 @@ private final class Triangle: Sendable {
         #expect(try await triangle.takesDetour())
         #expect(try await !triangle.link().isUp)
 
-        let (a, c) = (triangle.a.identity.node, triangle.c.identity.node)
+        let a = triangle.a.identity.node
+        let c = triangle.c.identity.node
         try await triangle.a.onLoop { mesh in
             let body = [UInt8](repeating: 1, count: 20 << 20)
             mesh.send(to: c, PeerMessage.announce(PartitionID(1), RoomName("r"), body: body[...]))
@@ -154,7 +158,8 @@ private final class Triangle: Sendable {
             features: DetourFrame.tunnelled,
             nonce: [UInt8](repeating: 5, count: Hello.nonceBytes)
         )
-        let (socket, own) = (try RawSocket(port: port, readTimeout: 60), HandshakeFrame.hello(hello).encoded())
+        let socket = try RawSocket(port: port, readTimeout: 60)
+        let own = HandshakeFrame.hello(hello).encoded()
         socket.send(own)
         let answer = socket.receiveFrame()
         let proofs = try [LinkRole.dialler, .acceptor].map { role in
@@ -175,7 +180,8 @@ private final class Triangle: Sendable {
         settings.handshakeTimeout = .seconds(600)
         let node = TestNode(identity(name), port: 0, peers: [peer("b", 0)], settings: settings)
         let b = TestNode(identity("b"), port: 0, peers: [peer(name, 0)], settings: settings)
-        let (port, peerPort) = (try await node.mesh.start(), try await b.mesh.start())
+        let port = try await node.mesh.start()
+        let peerPort = try await b.mesh.start()
         let early = isSimultaneous ? try beginDetour(from: b.identity, to: port) : nil
         try await node.onLoop { mesh in
             mesh.introduce(Mesh.asking, dialsAll: true)

@@ -17,12 +17,14 @@ import Testing
     /// The first node's socket is lent, and the second has received the number 0.
     private func withIdleLink(isEncrypted: Bool = false, _ body: (TestNode, TestNode) async throws -> Void) async throws
     {
-        let (ports, certificates) = (freePorts(2), isEncrypted ? try Certificates() : nil)
+        let ports = freePorts(2)
+        let certificates = isEncrypted ? try Certificates() : nil
         func node(_ name: String, _ port: Int, _ other: MeshPeer, certificate: String) throws -> TestNode {
             var settings = MeshSettings()
             settings.sharesSockets = true
             settings.tls = try certificates.map {
-                let (chain, key) = ($0.path("\(certificate).crt"), $0.path("\(certificate).key"))
+                let chain = $0.path("\(certificate).crt")
+                let key = $0.path("\(certificate).key")
                 return try TLSContext(mutual: $0.path("ca.crt"), certificate: chain, key: key)
             }
             return TestNode(identity(name), port: port, peers: [other], settings: settings)
@@ -108,11 +110,13 @@ import Testing
     @Test("the link finishes a write that has filled the socket, before any later one", arguments: encryption)
     func finishesPartialWrite(isEncrypted: Bool) async throws {
         try await withIdleLink(isEncrypted: isEncrypted) { a, b in
-            var (last, rest) = (UInt64(0), EncodedMessages(capacity: 2))
+            var last = UInt64(0)
+            var rest = EncodedMessages(capacity: 2)
             await whileBlocked(a) {
                 await whileBlocked(b) {
                     while rest.isEmpty, last < 2000 {
-                        (last, rest) = (last + 1, EncodedMessages(capacity: 2))
+                        last = last + 1
+                        rest = EncodedMessages(capacity: 2)
                         for message in [body(60_000), number(last)] { rest.add(message, for: to) }
                         a.mesh.direct.send(&rest)
                     }
@@ -142,7 +146,8 @@ import Testing
     @Test("each thread's messages stay in order while both loops send and receive too", arguments: encryption)
     func concurrentSenders(isEncrypted: Bool) async throws {
         try await withIdleLink(isEncrypted: isEncrypted) { a, b in
-            let (threads, count) = (4, UInt64(300))
+            let threads = 4
+            let count = UInt64(300)
             try await withThrowingDiscardingTaskGroup { group in
                 for thread in 1...UInt64(threads) {
                     group.addTask {

@@ -69,11 +69,13 @@ import Testing
     @Test("the bulk lane keeps its order, counts its bytes, and holds a group's later appends back")
     func queue() {
         var lane = BulkLane()
-        #expect(lane.isEmpty && lane.next() == nil)
+        #expect(lane.isEmpty)
+        #expect(lane.next() == nil)
         lane.append([UInt8](repeating: 1, count: 10), group: GroupID(rawValue: 1))
         lane.append([UInt8](repeating: 2, count: 20), group: nil)
         lane.append([UInt8](repeating: 3, count: 30), group: GroupID(rawValue: 1))
-        #expect(lane.bytes == 60 && lane.count == 3)
+        #expect(lane.bytes == 60)
+        #expect(lane.count == 3)
         let small = append(1, from: 5, size: 1, commit: 1)
         let heartbeat = PeerMessage.raft(
             GroupID(rawValue: 1),
@@ -81,13 +83,16 @@ import Testing
         )
         #expect(lane.holdsBack(small))
         #expect(!lane.holdsBack(append(2, from: 5, size: 1, commit: 1)))
-        #expect(!lane.holdsBack(heartbeat) && !lane.holdsBack(PeerMessage.keepalive))
+        #expect(!lane.holdsBack(heartbeat))
+        #expect(!lane.holdsBack(PeerMessage.keepalive))
         #expect(lane.next()?.count == 10)
         #expect(lane.holdsBack(small))
         #expect(lane.next()?.count == 20)
         #expect(lane.holdsBack(small))
         #expect(lane.next()?.count == 30)
-        #expect(!lane.holdsBack(small) && lane.isEmpty && lane.bytes == 0)
+        #expect(!lane.holdsBack(small))
+        #expect(lane.isEmpty)
+        #expect(lane.bytes == 0)
     }
 
     // MARK: On a link
@@ -141,11 +146,17 @@ import Testing
             #expect(try await eventually { b.seen { $0.numbers[a.identity.node] } == [1] })
             before = b.seen { $0.chunksBefore[0] }
             let row = try await a.onLoop { $0.linkStatistics[0] }
-            #expect(row.queuedBytes == 0 && row.bulkQueuedBytes == 0 && row.bulkQueuedMessages == 0)
-            #expect(row.messagesOut == UInt64(LaneTests.chunks + 1) && row.overflows == 0 && row.bulkDropped == 0)
+            #expect(row.queuedBytes == 0)
+            #expect(row.bulkQueuedBytes == 0)
+            #expect(row.bulkQueuedMessages == 0)
+            #expect(row.messagesOut == UInt64(LaneTests.chunks + 1))
+            #expect(row.overflows == 0)
+            #expect(row.bulkDropped == 0)
             let bulk = message(1).lane(bulkBytes: 1) == .bulk ? LaneTests.chunks : 0
-            #expect(row.bulkMessagesOut == UInt64(bulk) && row.bulkBytesOut >= UInt64(bulk * LaneTests.chunkBytes))
-            #expect(a.seen { $0.downs }.isEmpty && b.seen { $0.downs }.isEmpty)
+            #expect(row.bulkMessagesOut == UInt64(bulk))
+            #expect(row.bulkBytesOut >= UInt64(bulk * LaneTests.chunkBytes))
+            #expect(a.seen { $0.downs }.isEmpty)
+            #expect(b.seen { $0.downs }.isEmpty)
         }
         return before
     }
@@ -199,7 +210,9 @@ import Testing
                 mesh.send(to: to, number(1))
                 return mesh.linkStatistics[0]
             }
-            #expect(row.bulkQueuedBytes <= 4 << 20 && row.bulkQueuedMessages == 3 && row.bulkDropped == 61)
+            #expect(row.bulkQueuedBytes <= 4 << 20)
+            #expect(row.bulkQueuedMessages == 3)
+            #expect(row.bulkDropped == 61)
             #expect(row.bulkQueuedBytes > 3 << 20)
             release()
             #expect(try await eventually { b.seen { $0.numbers[a.identity.node] } == [1] })

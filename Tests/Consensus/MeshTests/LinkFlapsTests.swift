@@ -30,7 +30,8 @@ import Testing
         var (flaps, row) = (LinkFlaps(), LinkStatistics(name: "b"))
         for _ in 0..<3 { flaps.noteBreak(of: 1, maxSilence: .seconds(10), at: .zero) }
         for (second, isUp): (UInt64, Bool) in [(29, false), (30, true)] {
-            (row.node, row.isFlapping) = (NodeID(1), flaps.isFlapping(at: Instant.zero + Interval.seconds(second)))
+            row.node = NodeID(1)
+            row.isFlapping = flaps.isFlapping(at: Instant.zero + Interval.seconds(second))
             #expect(row.isUp == isUp)
         }
     }

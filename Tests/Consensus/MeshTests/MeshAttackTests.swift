@@ -114,7 +114,8 @@ import Testing
     /// A node "b" that dials nobody, and has room for two handshakes of any length.
     private func acceptor() async throws -> (TestNode, port: Int) {
         var settings = MeshSettings()
-        (settings.maxHandshakes, settings.handshakeTimeout) = (2, .seconds(600))
+        settings.maxHandshakes = 2
+        settings.handshakeTimeout = .seconds(600)
         let node = TestNode(identity("b"), port: 0, peers: [peer("a", 0)], settings: settings)
         return (node, try await node.mesh.start())
     }

@@ -47,7 +47,8 @@ import Testing
             try TLSContext(mutual: $0.path("ca.crt"), certificate: $0.path("server.crt"), key: $0.path("server.key"))
         }
         var settings = RegionLinkSettings(secret: [1], tls: tls, version: 1, messageLimit: 1 << 20)
-        (settings.secondarySecret, settings.queueLimit) = ([2], 500_000)
+        settings.secondarySecret = [2]
+        settings.queueLimit = 500_000
         let loops = Shards(count: 2, uring: .never, pollsIfBusy: false)
         let acceptor = End(1, settings, on: loops[0])
         settings.peers = [try GossipSeed("localhost", defaultPort: try await acceptor.start())]

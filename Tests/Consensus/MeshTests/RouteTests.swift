@@ -66,7 +66,8 @@ import Testing
 
     @Test("each flap of the direct path doubles the time on the detour, until that path has held for a minute")
     func returning() {
-        var (route, time) = (route(.direct), UInt64(0))
+        var route = route(.direct)
+        var time = UInt64(0)
         let holds = [1, 1, 1, 1, 1, 1, 59, 60].map { (secondsDirect: UInt64) in
             time += secondsDirect * 1000
             route.linkCameUp(.detour, at: at(time))

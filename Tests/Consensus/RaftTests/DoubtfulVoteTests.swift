@@ -100,7 +100,8 @@ import Testing
     @Test("an election skips terms and records its doubt, unless a voter has reconnected", arguments: [false, true])
     func reconnection(hasReconnected: Bool) {
         var (candidate, ready) = (Self.node(1), Ready())
-        (candidate.recordsDoubt, candidate.termsToSkip) = (true, 5)
+        candidate.recordsDoubt = true
+        candidate.termsToSkip = 5
         candidate.campaign()
         for isPreVote in [true, false] {
             let body = RaftMessage.Body.doubtfulVote(isPreVote: isPreVote)

@@ -14,7 +14,9 @@ import Testing
         var owesAnswer = false
 
         init(_ stream: any ByteStreamOutput, _ shard: Shard, _ closes: SharedCounter) {
-            (self.stream, self.shard, self.closes) = (stream, shard, closes)
+            self.stream = stream
+            self.shard = shard
+            self.closes = closes
         }
 
         func received(_ bytes: UnsafeMutableRawBufferPointer) -> Int {

@@ -12,7 +12,8 @@ import Testing
                 list.append(value)
                 array.append(value)
             } else if value % 3 == 0 {
-                (list[index], array[index]) = (value, value)
+                list[index] = value
+                array[index] = value
             } else {
                 let removed = (list.remove(at: index), array.remove(at: index))
                 #expect(removed.0 == removed.1)

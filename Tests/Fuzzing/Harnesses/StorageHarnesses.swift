@@ -44,7 +44,8 @@ extension Harness {
 
     private static func openLog(on disk: SimulatedDisk) throws -> (store: LogStore<SimulatedDisk>, recovery: Recovery) {
         var settings = LogSettings()
-        (settings.walFileSize, settings.walPlainFactor) = (16 << 10, 4)
+        settings.walFileSize = 16 << 10
+        settings.walPlainFactor = 4
         return try LogStore.open(disk: disk, directory: "data", settings: settings, seed: 1)
     }
 
@@ -133,7 +134,9 @@ extension Harness {
             switch piece {
             case .header(let header): backup += writer.header(header)
             case .group(let group): backup += writer.group(group)
-            case .file(let next): (file, data) = (next, [])
+            case .file(let next):
+                file = next
+                data = []
             case .data, .manifest: break
             }
         }

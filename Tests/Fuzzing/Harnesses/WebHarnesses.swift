@@ -125,7 +125,8 @@ extension Harness {
                     _ = (try? head.path(), try? head.queryValue("token"), try? Handshake.evaluate(head))
                     _ = (head.isKeepAlive, head.credentials("Bearer"))
                     parts.append(Array(raw[..<head.byteCount]))
-                    (parser, consumed) = (HTTPRequestParser(), head.byteCount)
+                    parser = HTTPRequestParser()
+                    consumed = head.byteCount
                     if head.hasBody { reader = HTTPBodyReader(head, limit: 4096) }
                 } else if let body = try reader?.read(.init(raw), consumed: &consumed) {
                     parts.append(body)

@@ -52,7 +52,8 @@ import Testing
         let cluster = try MiniCluster()
         cluster.run(milliseconds: 500)
         let owner = try #require(cluster.owner(of: "lobby"))
-        let (publisher, reader) = (MiniClient(cluster, on: owner), MiniClient(cluster, on: owner % 3 + 1))
+        let publisher = MiniClient(cluster, on: owner)
+        let reader = MiniClient(cluster, on: owner % 3 + 1)
         reader.subscribe("lobby")
         cluster.run(milliseconds: 20)
         var changes = 0
@@ -106,7 +107,8 @@ import Testing
         let cluster = try MiniCluster()
         cluster.run(milliseconds: 500)
         let owner = try #require(cluster.owner(of: "lobby"))
-        let (former, node) = (owner % 3 + 1, (owner + 1) % 3 + 1)
+        let former = owner % 3 + 1
+        let node = (owner + 1) % 3 + 1
         let partition = cluster.broker(node).partition(of: RoomName("lobby"))
         var arrivals: [NodeID] = []
         cluster.isLost = { _, to, message in
@@ -254,7 +256,8 @@ import Testing
         let owner = cluster.owner(of: "lobby") ?? 1
         let survivor = cluster.broker(3 - owner)
         // The owner returns without its last entry, so only the survivor can be elected.
-        let (disk, before) = (cluster.disk(owner), survivor.counters.failovers.count)
+        let disk = cluster.disk(owner)
+        let before = survivor.counters.failovers.count
         _ = MiniClient(cluster, on: owner).publish("lobby", "x")
         cluster.run(milliseconds: 50)
         cluster.kill(owner)

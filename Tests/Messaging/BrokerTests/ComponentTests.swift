@@ -208,7 +208,8 @@ import Testing
     @Test("messages of a room's new epoch are not sent under its former one", arguments: [0, 20])
     func epochsOfOutgoingRooms(otherRooms: Int) {
         let room = RoomName("a")
-        var (audience, outgoing) = (Audience(), OutgoingRooms())
+        var audience = Audience()
+        var outgoing = OutgoingRooms()
         audience.register(NodeID(2), in: room, subscribers: 1)
         func add(_ offset: UInt64, in room: RoomName, epoch: UInt64) {
             _ = outgoing.add(Publication(offset: offset, timestamp: 0, body: []), in: room, epoch: epoch, audience)
@@ -227,7 +228,8 @@ import Testing
     func endingRoom() throws {
         var state = try state()
         var deletions = RoomDeletions()
-        let (room, audience) = (RoomName("short:a"), Audience())
+        let room = RoomName("short:a")
+        let audience = Audience()
         let (commands, _) = deletions.next(
             &state,
             audience,
@@ -273,7 +275,9 @@ import Testing
 
     @Test("after a deletion by the primary, a standby forgets the missing rooms that have no listeners")
     func missingRoomsOnStandby() throws {
-        var (state, deletions, audience) = (try state(), RoomDeletions(), Audience())
+        var state = try state()
+        var deletions = RoomDeletions()
+        var audience = Audience()
         func told(at time: Timestamp) -> [RoomName] {
             defer { deletions.ended() }
             return deletions.next(&state, audience, isPressing: true, time: time, at: .zero, vacancy: .seconds(60))
@@ -283,7 +287,8 @@ import Testing
         for room in ["left", "stayed"] { _ = deletions.mayRegister(RoomName(room), state, audience) }
         audience.register(NodeID(2), in: RoomName("stayed"), subscribers: 1)
 
-        var (batch, effects) = (RoomEntryWriter(timestamp: 100_000), [PartitionState.Effect]())
+        var batch = RoomEntryWriter(timestamp: 100_000)
+        var effects = [PartitionState.Effect]()
         batch.end([RoomName("short:a")], told: [])
         let command = PublishCommand(room: RoomName("short:b"), body: [1]).encoded()
         batch.publish(relay: relay, sequence: 3, acknowledgedBelow: 1, command: command[...])
@@ -296,7 +301,8 @@ import Testing
     /// The room "short:a" has been empty since the time 100,000.
     private func stateWithVacantRoom() throws -> PartitionState {
         var state = try state()
-        var (batch, effects) = (RoomEntryWriter(timestamp: 100_000), [PartitionState.Effect]())
+        var batch = RoomEntryWriter(timestamp: 100_000)
+        var effects = [PartitionState.Effect]()
         batch.housekeeping()
         try state.apply(index: 2, data: batch.bytes, into: &effects)
         return state
@@ -305,7 +311,8 @@ import Testing
     @Test("an empty room is deleted after the vacancy time, and at once near the room limit")
     func vacantRoom() throws {
         func ending(at time: Timestamp, isPressing: Bool) throws -> [RoomName] {
-            var (state, deletions) = (try stateWithVacantRoom(), RoomDeletions())
+            var state = try stateWithVacantRoom()
+            var deletions = RoomDeletions()
             let vacancy = Interval.seconds(60)
             return deletions.next(&state, Audience(), isPressing: isPressing, time: time, at: .zero, vacancy: vacancy)
                 .commands.flatMap(\.ending)
@@ -317,7 +324,9 @@ import Testing
 
     @Test("an empty room with a listener stays near the room limit, and is looked at again after the vacancy time")
     func vacantRoomWithListener() throws {
-        var (state, deletions, audience) = (try stateWithVacantRoom(), RoomDeletions(), Audience())
+        var state = try stateWithVacantRoom()
+        var deletions = RoomDeletions()
+        var audience = Audience()
         audience.register(NodeID(2), in: RoomName("short:a"), subscribers: 1)
         let steps: [(Timestamp, Int)] = [(100_000, 1), (100_999, 0), (101_000, 1)]
         for (time, visited) in steps {
@@ -328,7 +337,8 @@ import Testing
 
     @Test("deletions never overlap, and are a second apart unless the room limit is near")
     func deletionPace() throws {
-        var (state, deletions) = (try stateWithVacantRoom(), RoomDeletions())
+        var state = try stateWithVacantRoom()
+        var deletions = RoomDeletions()
         let began = Instant.zero + Interval.seconds(5)
         func mayDelete(after milliseconds: UInt64, isPressing: Bool) -> Bool {
             let now = began + Interval.milliseconds(milliseconds)

@@ -26,14 +26,16 @@ import Testing
             replicationFactor: 2,
             seed: 1
         )
-        (settings.publishWindow, settings.pendingFetches) = (1, 2)
+        settings.publishWindow = 1
+        settings.pendingFetches = 2
         context = ShardContext(settings: settings, now: .zero, wall: 0)
         for node in nodes.dropFirst() { context.peers.connect(node.id, at: .zero) }
     }
 
     /// The nodes 1 and 2 have the replicas.
     private func founding(rooms: Int = 1, keys: Int = 0) -> ControlCommand {
-        let (nodes, table) = (context.settings.nodes, PlacementTable(version: 1, replicas: [[NodeID(1), two]]))
+        let nodes = context.settings.nodes
+        let table = PlacementTable(version: 1, replicas: [[NodeID(1), two]])
         return .initialize(nodes: nodes, partitions: rooms, keyPartitions: keys, replicationFactor: 2, placement: table)
     }
 
@@ -178,7 +180,8 @@ import Testing
 
     @Test func `a count of missing replicas holds only for the term of an owner that is not silent`() {
         for command in [founding(), .setFeatureLevel(3)] { _ = context.control.apply(command) }
-        let (relay, count) = (busyRelay(), ReplicaCount(context))
+        let relay = busyRelay()
+        let count = ReplicaCount(context)
         let steps: [(UInt64, Term, Term, Int, Int)] = [
             (0, 5, 5, 1, 1), (0, 5, 4, 0, 1), (0, 6, 5, 0, 2), (3000, 6, 6, 0, 0), (3001, 6, 6, 0, 2),
         ]
@@ -318,7 +321,8 @@ import Testing
 
     @Test func `a removed node stops, and a possible loss is reported, once and after a second`() {
         for command in [founding(), .remove(NodeID(1))] { _ = context.control.apply(command) }
-        let (departure, doubt) = (NodeDeparture(context), DoubtTracker(context))
+        let departure = NodeDeparture(context)
+        let doubt = DoubtTracker(context)
         doubt.notePossibleLoss(in: partition)
         for (time, count): (UInt64, Int) in [(0, 0), (999, 0), (1000, 1), (5000, 1)] {
             advance(to: time)
@@ -329,8 +333,10 @@ import Testing
     }
 
     @Test func `a failed invalidation is repeated after 20 ms, and a mirror's failed read after 100 ms`() {
-        var (settings, pending) = (context.settings, PendingInvalidations())
-        (settings.keyPartitions, settings.hub.map) = (1, PartitionMap(partitions: 1, shards: 2))
+        var settings = context.settings
+        var pending = PendingInvalidations()
+        settings.keyPartitions = 1
+        settings.hub.map = PartitionMap(partitions: 1, shards: 2)
         pending.add(CategoryInvalidation(category: [1], database: 0), number: 1, for: 0)
         let shard = ShardContext(settings: settings, now: .zero, wall: 0)
         let sender = InvalidationSender(shard) { _, _ in }

@@ -106,7 +106,8 @@ struct HistoryCheckerTests {
     @Test("a gap in an earlier epoch is not held against the floor of the final one")
     func gapInEarlierEpoch() {
         var run = SyntheticRun(seed: 7)
-        (run.options.epochMayChange, run.options.sessionsReadToEnd) = (true, false)
+        run.options.epochMayChange = true
+        run.options.sessionsReadToEnd = false
         run.options.gapPolicy = .belowFloor
         run.history.records[run.plainReceives(room: 1, from: 25)[0]].kind = .subscribe
         let epoch = run.history.epochs.number(of: "e2")

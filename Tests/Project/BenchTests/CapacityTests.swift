@@ -9,7 +9,9 @@ import Testing
         phase.tally.messages.record(milliseconds * 1_000_000)
         phase.tally.acknowledgements.record(1_000_000)
         phase.tally.pings.record(1_000_000)
-        (phase.tally.published, phase.tally.delivery.delivered, phase.tally.bytes) = (1, 100, 250_000)
+        phase.tally.published = 1
+        phase.tally.delivery.delivered = 100
+        phase.tally.bytes = 250_000
         phase.use = Utilization(nodes: [0.5, 0.5], memory: [gibibytes << 29, gibibytes << 29])
         phase.use.anonymousMemory = phase.use.memory
         return phase
@@ -55,7 +57,8 @@ import Testing
     @Test("send errors and imbalance cover all nodes and windows, and churn is that of the worst window")
     func stability() {
         var windows = [phase(), phase()]
-        (windows[1].use.nodes, windows[1].tally.closed) = ([0.25, 0.75], 5)
+        windows[1].use.nodes = [0.25, 0.75]
+        windows[1].tally.closed = 5
         let pages = [1, 3].map { "messages_sent_total{node=\"n\"} 100\nsend_errors_total{node=\"n\"} \($0)\n" }
         #expect(Stability(windows, metrics: pages).table.rows.map { $0[1] } == ["0.02", "0.03", "0.25"])
         #expect(Stability(windows, metrics: [pages[0], ""]).sendErrors == nil)

@@ -43,7 +43,8 @@ struct CompareTests {
     )
     func kills(_ owners: Int, _ masters: Int) {
         var size = CompareSize.quick
-        (size.kills, size.redisKills) = (owners, masters)
+        size.kills = owners
+        size.redisKills = masters
         let steps = CompareSchedule(workloads: [.failover], targets: CompareTarget.allCases, size: size).steps
         #expect(steps.filter { $0.target == .cluster }.map(\.round) == Array(0..<owners))
         #expect(steps.filter { $0.target == .redisMode }.map(\.round) == Array(0..<masters))
@@ -219,7 +220,9 @@ struct CompareTests {
     @Test("what was not run says so and why, and has no figures")
     func notRun() throws {
         var results = results()
-        (results.fanOut[.redis], results.fanOut[.redisMode], results.guaranteed[.redisMode]) = (nil, nil, nil)
+        results.fanOut[.redis] = nil
+        results.fanOut[.redisMode] = nil
+        results.guaranteed[.redisMode] = nil
         results.failovers[.redisMode] = nil
         let lines = summary(results, redis: "no redis-server found").measurements
         for line in lines where line.target.hasPrefix("redis") {
@@ -294,8 +297,10 @@ struct CompareTests {
                 bench.Measurement(scenario: scenario, target: "redis"),
                 bench.Measurement(scenario: scenario, target: "vencejo"),
             ]
-            (lines[0].rate, lines[0].cpuMicroseconds) = (100, 1)
-            (lines[1].rate, lines[1].cpuMicroseconds) = (ours, cpu)
+            lines[0].rate = 100
+            lines[0].cpuMicroseconds = 1
+            lines[1].rate = ours
+            lines[1].cpuMicroseconds = cpu
             return lines
         }
         var measurements: [bench.Measurement] = []

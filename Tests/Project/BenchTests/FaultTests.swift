@@ -173,7 +173,9 @@ struct FaultTests {
     func isolation() {
         var finding = IsolationProbe.Finding()
         finding.degradedAfter = 1.7
-        (finding.refusedForNow, finding.bestEffortRooms, finding.bestEffortDelivered) = (8, 8, 8)
+        finding.refusedForNow = 8
+        finding.bestEffortRooms = 8
+        finding.bestEffortDelivered = 8
         #expect(finding.faults == [])
         finding.acknowledged = 1
         #expect(finding.faults.count == 1)

@@ -145,7 +145,10 @@ import Testing
         for number in 0..<258 { metrics.countError(bytes("-E\(number % 129) text")) }
         #expect(metrics.errors.count == 128 && metrics.errors["E0"] == 2)
         #expect(metrics.errorsTotal >= 256)
-        (metrics.rejectedConnections, metrics.bytesIn, metrics.bytesOut, metrics.bigReplies) = (1, 1, 1, 1)
+        metrics.rejectedConnections = 1
+        metrics.bytesIn = 1
+        metrics.bytesOut = 1
+        metrics.bigReplies = 1
         metrics.reset()
         #expect("\(metrics)" == "\(RESPMetrics())")
     }

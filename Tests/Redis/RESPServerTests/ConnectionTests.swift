@@ -204,7 +204,8 @@ struct ConnectionTests {
     @Test("CLIENT: names, LIST, INFO, KILL, and unique increasing ids")
     func clients() async throws {
         let server = try await LocalRESPServer.start()
-        let (a, b) = (try RESPClient(server), try RESPClient(server))
+        let a = try RESPClient(server)
+        let b = try RESPClient(server)
         let first = Int(a("CLIENT ID").dropFirst()) ?? 0
         let second = Int(b("CLIENT ID").dropFirst()) ?? 0
         #expect(second > first)
@@ -233,7 +234,8 @@ struct ConnectionTests {
     @Test("CLIENT PAUSE WRITE delays writes but not reads")
     func pause() async throws {
         let server = try await LocalRESPServer.start()
-        let (a, b) = (try RESPClient(server), try RESPClient(server))
+        let a = try RESPClient(server)
+        let b = try RESPClient(server)
         #expect(a("CLIENT PAUSE 60000 WRITE") == "OK")
         #expect(b("GET x") == "nil")
         b.send("SET x 1")
@@ -280,7 +282,8 @@ struct ConnectionTests {
     @Test("BLPOP blocks only its own connection, is counted, and is cleaned up on disconnect")
     func blocking() async throws {
         let server = try await LocalRESPServer.start()
-        let (a, b) = (try RESPClient(server), try RESPClient(server))
+        let a = try RESPClient(server)
+        let b = try RESPClient(server)
         a.raw("BLPOP q 0\r\nPING\r\n")
         while field(b("INFO clients"), "blocked_clients") != "1" {}
         #expect(a.isSilent)
@@ -304,7 +307,8 @@ struct ConnectionTests {
     @Test("CLIENT UNBLOCK ends a wait with a timeout or an error")
     func unblock() async throws {
         let server = try await LocalRESPServer.start()
-        let (a, b) = (try RESPClient(server), try RESPClient(server))
+        let a = try RESPClient(server)
+        let b = try RESPClient(server)
         let id = a("CLIENT ID").dropFirst()
         for (reason, answer) in [("TIMEOUT", "nil"), ("ERROR", "-UNBLOCKED client unblocked via CLIENT UNBLOCK")] {
             a.send("BLPOP q 0")
@@ -319,7 +323,9 @@ struct ConnectionTests {
     @Test("CLIENT UNBLOCK reaches a wait that counts as blocked and is still on its way to the owner")
     func unblockEarly() async throws {
         let server = try await LocalRESPServer.start()
-        let (a, b, c) = (try RESPClient(server), try RESPClient(server), try RESPClient(server))
+        let a = try RESPClient(server)
+        let b = try RESPClient(server)
+        let c = try RESPClient(server)
         let id = a("CLIENT ID").dropFirst()
         try await server.onLoop { broker, _ in broker.isHolding = true }
         a.send("BLPOP q 0")

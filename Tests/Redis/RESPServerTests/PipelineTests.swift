@@ -134,7 +134,8 @@ private struct Driver {
         #expect(driver.answer(2) == [])
         #expect(driver.answer(1) == ["set1", "get1", "set2"])
         #expect(driver.answer(1) == ["ignored"])
-        #expect(driver.pipeline.isIdle && driver.budget.bytes == 0)
+        #expect(driver.pipeline.isIdle)
+        #expect(driver.budget.bytes == 0)
     }
 
     @Test("A read bypasses the log when alone, uses it after a write, and then bypasses it again")
@@ -198,7 +199,8 @@ private struct Driver {
             var driver = Driver()
             driver.receive("get")
             driver.pipeline.awaitTransaction([])
-            #expect(!driver.pipeline.takesCommands && driver.pipeline.query == nil)
+            #expect(!driver.pipeline.takesCommands)
+            #expect(driver.pipeline.query == nil)
             #expect(driver.answer(1, .success(outcome)) == [action])
             #expect(driver.pipeline.isIdle == (action == "transaction"))
         }
@@ -212,18 +214,21 @@ private struct Driver {
         var driver = Driver()
         _ = driver.offer("pop", ticket: 9)
         driver.send()
-        #expect(driver.pipeline.owesReply && !driver.pipeline.takesCommands)
+        #expect(driver.pipeline.owesReply)
+        #expect(!driver.pipeline.takesCommands)
         driver.pipeline.serve(ticket: 8, [0])
         if isEarly { driver.pipeline.serve(ticket: 9, [1]) }
         #expect(driver.pipeline.takeServed() == nil)
         #expect(driver.answer(1, .success(.waits([]))) == ["block"])
-        #expect(driver.pipeline.isBlocked && !driver.pipeline.owesReply)
+        #expect(driver.pipeline.isBlocked)
+        #expect(!driver.pipeline.owesReply)
         if !isEarly {
             #expect(driver.pipeline.takeServed() == nil)
             driver.pipeline.serve(ticket: 9, [1])
         }
         #expect(driver.pipeline.takeServed() == .reply([1], row: 7, ticket: 9))
-        #expect(driver.pipeline.isIdle && driver.pipeline.ticket == nil)
+        #expect(driver.pipeline.isIdle)
+        #expect(driver.pipeline.ticket == nil)
     }
 
     @Test("A write queues once for the shard's capacity, but a lone read does not wait")
@@ -234,7 +239,9 @@ private struct Driver {
         driver.answer(1)
         driver.receive("a")
         driver.receive("b")
-        #expect(driver.sent.count == 1 && driver.timesQueued == 1 && driver.pipeline.neededCapacity > Batch.overhead)
+        #expect(driver.sent.count == 1)
+        #expect(driver.timesQueued == 1)
+        #expect(driver.pipeline.neededCapacity > Batch.overhead)
         driver.budget.refund(1500)
         driver.pipeline.onCapacityAvailable()
         driver.send()
@@ -286,12 +293,15 @@ private struct Driver {
     @Test("Invalidations follow the newest batch, even one that has not been sent")
     func invalidations() {
         var driver = Driver()
-        #expect(driver.pipeline.newestBatch == nil && driver.pipeline.answeredBatches == .max)
+        #expect(driver.pipeline.newestBatch == nil)
+        #expect(driver.pipeline.answeredBatches == .max)
         driver.receive("a")
         _ = driver.offer("b")
-        #expect(driver.pipeline.newestBatch == 2 && driver.pipeline.answeredBatches == 0)
+        #expect(driver.pipeline.newestBatch == 2)
+        #expect(driver.pipeline.answeredBatches == 0)
         driver.answer(1)
-        #expect(driver.pipeline.newestBatch == 2 && driver.pipeline.answeredBatches == 1)
+        #expect(driver.pipeline.newestBatch == 2)
+        #expect(driver.pipeline.answeredBatches == 1)
     }
 
     @Test("A closed pipeline refunds its budget, ignores answers, and waits for nothing")
@@ -304,7 +314,8 @@ private struct Driver {
         #expect(driver.answer(1) == ["ignored"])
         driver.pipeline.wait(for: .shards)
         driver.pipeline.endWait()
-        #expect(driver.pipeline.awaited == nil && !driver.pipeline.takesCommands)
+        #expect(driver.pipeline.awaited == nil)
+        #expect(!driver.pipeline.takesCommands)
     }
 
     @Test(
@@ -324,10 +335,12 @@ private struct Driver {
         var input = commands[...]
         var replies: [String] = []
         var answered: Set<UInt64> = []
-        var (others, timesServed) = (0, 0)
+        var others = 0
+        var timesServed = 0
         for _ in 0..<20_000 where replies.count < commands.count {
             let open = driver.sent.filter { !answered.contains($0.number) }
-            #expect(open.count <= 3 && (open.count < 2 || !open.contains(where: \.bypassesLog)))
+            #expect(open.count <= 3)
+            #expect((open.count < 2 || !open.contains(where: \.bypassesLog)))
             #expect(Set(open.flatMap(\.commands).map { partitions[$0] }).count <= 1)
             switch chance.below(6) {
             case 0, 1, 2:
@@ -375,6 +388,7 @@ private struct Driver {
         var budget = FlightBudget(RESPSettings(), shards: 12)
         budget.spend(1)
         let share = 1 << 20
-        #expect(budget.allows(share - 1) && !budget.allows(share))
+        #expect(budget.allows(share - 1))
+        #expect(!budget.allows(share))
     }
 }

@@ -24,18 +24,21 @@ import Testing
         let server = try await LocalRESPServer.start(settings: RESPSettings())
         try await server.onLoop { broker, _ in broker.failure = .timeout }
         let reply = try RESPClient(server)("GET key")
-        #expect(reply.hasPrefix("-LOADING timeout") && reply.contains("slow commands"))
+        #expect(reply.hasPrefix("-LOADING timeout"))
+        #expect(reply.contains("slow commands"))
         await server.stop()
     }
 
     @Test("Each refusal is counted and logged with client and reason, but without passwords or keys")
     func reasons() async throws {
         var settings = RESPSettings()
-        (settings.password, settings.maxClients) = (Array("secret".utf8), 1)
+        settings.password = Array("secret".utf8)
+        settings.maxClients = 1
         let server = try await start(settings)
         let client = try RESPClient(server)
         for command in ["GET a", "AUTH wrong", "AUTH secret default", "AUTH secret"] { _ = client(command) }
-        #expect(client("ACL SETUSER ann on nopass +get +eval") == "OK" && client("AUTH ann x") == "OK")
+        #expect(client("ACL SETUSER ann on nopass +get +eval") == "OK")
+        #expect(client("AUTH ann x") == "OK")
         for command in ["DEL a", "GET session", "EVAL return(redis.call('del','a')) 0"] { _ = client(command) }
         #expect(try RESPClient(server).reply() == "-ERR max number of clients reached")
         client.raw("*x\r\n")
@@ -60,7 +63,8 @@ import Testing
         var settings = RESPSettings()
         settings.pubsubOutput = RESPSettings.OutputLimit(hard: 100_000, soft: 0, seconds: 0)
         let server = try await start(settings)
-        let (lazy, publisher) = (try RESPClient(server, receiveBuffer: 4096), try RESPClient(server))
+        let lazy = try RESPClient(server, receiveBuffer: 4096)
+        let publisher = try RESPClient(server)
         #expect(lazy("SUBSCRIBE c") == "[subscribe c :1]")
         let text = String(repeating: "x", count: 500_000)
         for _ in 0..<100 where lines.withLock({ $0.isEmpty }) { _ = publisher("PUBLISH c \(text)") }
@@ -76,8 +80,10 @@ import Testing
         settings.password = Array("secret".utf8)
         let server = try await start(settings)
         let client = try RESPClient(server)
-        #expect(client("AUTH secret") == "OK" && client("ACL SETUSER ann on nopass +ping") == "OK")
-        #expect(client("AUTH ann x") == "OK" && client("RESET") == "RESET")
+        #expect(client("AUTH secret") == "OK")
+        #expect(client("ACL SETUSER ann on nopass +ping") == "OK")
+        #expect(client("AUTH ann x") == "OK")
+        #expect(client("RESET") == "RESET")
         #expect(client("GET a").hasPrefix("-NOAUTH"))
         await server.stop()
     }
@@ -86,7 +92,8 @@ import Testing
     func channelsOfScripts(_ command: String) async throws {
         let server = try await start(RESPSettings())
         let client = try RESPClient(server)
-        #expect(client("ACL SETUSER ann on nopass resetchannels &own +@all") == "OK" && client("AUTH ann x") == "OK")
+        #expect(client("ACL SETUSER ann on nopass resetchannels &own +@all") == "OK")
+        #expect(client("AUTH ann x") == "OK")
         let script = "EVAL return(redis.call('\(command)',ARGV[1],'x')) 0"
         #expect(client("\(script) own") == ":0")
         #expect(client("\(script) other").contains("can't publish to the channel"))
@@ -106,7 +113,8 @@ import Testing
         var settings = RESPSettings()
         settings.normalOutput = RESPSettings.OutputLimit(hard: 100_000, soft: 0, seconds: 0)
         let server = try await start(settings)
-        let (monitor, client) = (try RESPClient(server, receiveBuffer: 4096), try RESPClient(server))
+        let monitor = try RESPClient(server, receiveBuffer: 4096)
+        let client = try RESPClient(server)
         #expect(monitor("MONITOR") == "OK")
         let text = String(repeating: "x", count: 200_000)
         for _ in 0..<100 where lines.withLock({ $0.isEmpty }) { _ = client("SET k \(text)") }

@@ -123,7 +123,8 @@ private final class Dialogue {
         let server = try await LocalRESPServer.start(keyPartitions: 4, roles: [.cluster, .sentinel])
         var topology = ListenerRoleTests.topology(owners: [0, 0, 1, nil])
         for index in 0..<3 { topology.nodes[index].id = "n\(index)" }
-        (topology.nodes[2].isAlive, topology.partitions[1].epoch) = (false, 8)
+        topology.nodes[2].isAlive = false
+        topology.partitions[1].epoch = 8
         server.node.setTopology(topology)
         server.node.setReplication(RESPReplication(offset: 78, replicas: [.init(id: "n2", offset: 70, lag: 3)]))
         let cluster = """
@@ -166,8 +167,11 @@ private final class Dialogue {
         actions.persistence = { RESPPersistence(lastSave: 0, lastDuration: 4000, saves: 6) }
         actions.process = {
             var process = ProcessStatistics()
-            (process.residentBytes, process.peakBytes, process.totalMemory) = (1536, 3 << 20, 5 << 30)
-            (process.userSeconds, process.systemSeconds) = (1.5, 0.025)
+            process.residentBytes = 1536
+            process.peakBytes = 3 << 20
+            process.totalMemory = 5 << 30
+            process.userSeconds = 1.5
+            process.systemSeconds = 0.025
             return process
         }
         let server = try await LocalRESPServer.start(keyPartitions: 2, actions: actions)
@@ -213,11 +217,13 @@ private final class Dialogue {
         ]
         func metrics(times factor: Int) -> RESPMetrics {
             var metrics = RESPMetrics()
-            (metrics.commands, metrics.errors) = ([RESPMetrics.CommandCount()], ["ERR": UInt64(factor)])
+            metrics.commands = [RESPMetrics.CommandCount()]
+            metrics.errors = ["ERR": UInt64(factor)]
             metrics.commands[0].durations[31] = UInt32(factor)
             for (row, path) in gauges.enumerated() { metrics[keyPath: path] = (row + 1) * factor }
             for (row, path) in counters.enumerated() { metrics[keyPath: path] = UInt64((row + 1) * factor) }
-            (metrics.largestInput, metrics.largestOutput) = (min(factor, 2), min(factor, 2))
+            metrics.largestInput = min(factor, 2)
+            metrics.largestOutput = min(factor, 2)
             return metrics
         }
         var sum = metrics(times: 1)
@@ -363,8 +369,11 @@ private final class Dialogue {
     @Test("limits have their defaults and hold exactly, and what a client gives up is free again")
     func limits() async throws {
         var settings = RESPSettings()
-        (settings.channelBytes, settings.transactionBytes, settings.syncsOnDemand) = (3, 40, false)
-        (settings.patternsPerNode, settings.patternsPerConnection) = (2, 1)
+        settings.channelBytes = 3
+        settings.transactionBytes = 40
+        settings.syncsOnDemand = false
+        settings.patternsPerNode = 2
+        settings.patternsPerConnection = 1
         let server = try await LocalRESPServer.start(settings: settings)
         let dialogue = Dialogue(server.port)
         let script = """
@@ -394,7 +403,8 @@ private final class Dialogue {
     @Test("a refused connection frees its place, overlong input ends one, and a drain moves only as many as it is told")
     func admission() async throws {
         var settings = RESPSettings()
-        (settings.maxClients, settings.queryBuffer) = (2, 1000)
+        settings.maxClients = 2
+        settings.queryBuffer = 1000
         let server = try await LocalRESPServer.start(settings: settings)
         let dialogue = Dialogue(server.port)
         try await server.onLoop { broker, _ in broker.bound(sessions: 1) }
@@ -432,7 +442,8 @@ private final class Dialogue {
                 return edge.metrics.connections
             }
         }
-        #expect(counts == [1, 0] && client.reply() == "end")
+        #expect(counts == [1, 0])
+        #expect(client.reply() == "end")
         await server.stop()
     }
 
@@ -440,7 +451,8 @@ private final class Dialogue {
     func argumentLimits() async throws {
         let server = try await LocalRESPServer.start(roles: [.cluster])
         server.node.setTopology(ListenerRoleTests.topology(owners: [0]))
-        let (client, long) = (try RESPClient(server), String(repeating: "x", count: 1024))
+        let client = try RESPClient(server)
+        let long = String(repeating: "x", count: 1024)
         for (name, most) in [("acllog-max-len", 100_000), ("slowlog-max-len", 1_000_000), ("tcp-keepalive", 32767)] {
             #expect(client("CONFIG SET \(name) \(most)") == "OK")
             #expect(client("CONFIG SET \(name) -1").hasSuffix("between 0 and \(most) inclusive"))
@@ -471,7 +483,9 @@ private final class Dialogue {
         let server = try await LocalRESPServer.start(roles: [.cluster])
         let dialogue = Dialogue(server.port)
         try await server.onLoop { _, edge in
-            (edge.metrics.slowNormal, edge.metrics.slowSubscribers, edge.metrics.unknownOutcomes) = (1, 2, 5)
+            edge.metrics.slowNormal = 1
+            edge.metrics.slowSubscribers = 2
+            edge.metrics.unknownOutcomes = 5
         }
         let script = """
             ECHO 0123456789 → 0123456789 | PING → PONG
@@ -520,10 +534,15 @@ private final class Dialogue {
             edge.tick(now: connection.client.created + Interval.seconds(90), wall: 7000)
             return text + connection.description
         }
-        #expect(seen.hasPrefix("paused free ") && seen.contains(" age=90 idle=60 "))
-        let (slow, refused) = (client("SLOWLOG GET"), client("ACL LOG"))
-        #expect(slow.hasPrefix("[[:10 :7 :900000000 [a] ") && slow.contains("[:1 :7 ") && !slow.contains("[:0 "))
-        #expect(refused.contains("username u1 ") && !refused.contains("username u0 "))
+        #expect(seen.hasPrefix("paused free "))
+        #expect(seen.contains(" age=90 idle=60 "))
+        let slow = client("SLOWLOG GET")
+        let refused = client("ACL LOG")
+        #expect(slow.hasPrefix("[[:10 :7 :900000000 [a] "))
+        #expect(slow.contains("[:1 :7 "))
+        #expect(!slow.contains("[:0 "))
+        #expect(refused.contains("username u1 "))
+        #expect(!refused.contains("username u0 "))
         let longest = [[UInt8]](repeating: [UInt8](repeating: 97, count: 128), count: 32)
         #expect(RESPConnection.shortened(longest) == longest)
         await server.stop()

@@ -67,7 +67,8 @@ struct ServerStateTests {
         for number in 0..<count { #expect(client("SET other\(number) value") == "OK") }
         let after = try #require(field(client("INFO memory"), "used_memory").flatMap { Int($0) })
         #expect(after < used + 101 * 1024)
-        var (size, evicted) = ("", 0)
+        var size = ""
+        var evicted = 0
         // Eviction is gradual, and continues between two commands.
         while client("DBSIZE") != size {
             size = client("DBSIZE")

@@ -160,7 +160,8 @@ struct TrackingTests {
         let redis = try RedisProcess(port: freePort())
         defer { redis.stop() }
         try redis.start()
-        let (theirs, ours) = (try TrackingTests.play(redis.port), try TrackingTests.play(server.port))
+        let theirs = try TrackingTests.play(redis.port)
+        let ours = try TrackingTests.play(server.port)
         for (one, other) in zip(theirs, ours) where one != other { Issue.record("redis \(one) | here \(other)") }
         await server.stop()
     }
@@ -168,7 +169,8 @@ struct TrackingTests {
     @Test("An invalidation follows the replies to what was sent before the change, however late these are")
     func order() async throws {
         let server = try await LocalRESPServer.start()
-        let (client, writer) = (try TrackingTests.tracker(server), try RESPClient(server))
+        let client = try TrackingTests.tracker(server)
+        let writer = try RESPClient(server)
         _ = writer("SET k old")
         try await server.onLoop { broker, _ in broker.isHolding = true }
         client.send("GET k")
@@ -186,9 +188,11 @@ struct TrackingTests {
     @Test("A RESP2 client without REDIRECT gets no invalidations; CLIENT LIST and INFO show tracking")
     func shown() async throws {
         let server = try await LocalRESPServer.start()
-        let (client, three) = (try RESPClient(server), try TrackingTests.tracker(server, "BCAST PREFIX a PREFIX b"))
+        let client = try RESPClient(server)
+        let three = try TrackingTests.tracker(server, "BCAST PREFIX a PREFIX b")
         #expect(client("CLIENT TRACKING ON REDIRECT \(three("CLIENT ID").dropFirst())") == "OK")
-        #expect(client("CLIENT INFO").contains(" flags=t ") && three("CLIENT INFO").contains(" flags=tB "))
+        #expect(client("CLIENT INFO").contains(" flags=t "))
+        #expect(three("CLIENT INFO").contains(" flags=tB "))
         #expect(client("CLIENT INFO").contains(" redir=\(three("CLIENT ID").dropFirst()) "))
         _ = client("MGET x y")
         let info = client("INFO")
@@ -202,7 +206,8 @@ struct TrackingTests {
         #expect(client("SET x 2") == "OK")
         #expect(client("PING") == "PONG")
         #expect(client("RESET") == "RESET")
-        #expect(client("CLIENT INFO").contains(" flags=N ") && client("CLIENT INFO").contains(" redir=-1 "))
+        #expect(client("CLIENT INFO").contains(" flags=N "))
+        #expect(client("CLIENT INFO").contains(" redir=-1 "))
         #expect(field(client("INFO"), "tracking_clients") == "1")
         await server.stop()
     }
@@ -210,7 +215,8 @@ struct TrackingTests {
     @Test("A broken redirection is reported, and keys evicted from a full table are invalidated")
     func lost() async throws {
         let server = try await LocalRESPServer.start()
-        let (client, other) = (try RESPClient(server), try RESPClient(server))
+        let client = try RESPClient(server)
+        let other = try RESPClient(server)
         _ = client("HELLO 3")
         let id = other("CLIENT ID").dropFirst()
         #expect(client("CLIENT TRACKING ON REDIRECT \(id)") == "OK")
@@ -243,7 +249,8 @@ struct TrackingTests {
     @Test("The result of a blocked XREAD is invalidated")
     func blockedRead() async throws {
         let server = try await LocalRESPServer.start()
-        let (client, writer) = (try TrackingTests.tracker(server), try RESPClient(server))
+        let client = try TrackingTests.tracker(server)
+        let writer = try RESPClient(server)
         client.send("XREAD BLOCK 0 STREAMS s 0")
         while field(writer("INFO clients"), "blocked_clients") != "1" {}
         _ = writer("XADD s 1-1 a b")

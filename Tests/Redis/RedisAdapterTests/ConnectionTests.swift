@@ -244,7 +244,10 @@ import Testing
         for (replies, reason) in cases {
             let server = try await FakeRedis { replies[$0[0]].map { $0 + "\r\n" } ?? FakeRedis.handshake($0) }
             try await AdapterScene.run(port: server.port) {
-                ($0.password, $0.database, $0.retryAttempts, $0.replicas) = ("pw", 1, 0, [$0.server])
+                $0.password = "pw"
+                $0.database = 1
+                $0.retryAttempts = 0
+                $0.replicas = [$0.server]
                 if replies["CLUSTER"] != nil { $0.backplane.topology = .cluster }
             } _: { node in
                 let isTold = try await eventually(within: 30) { try await node.status.reason.contains(reason) }
@@ -259,8 +262,11 @@ import Testing
         // No subscription is ever confirmed.
         let server = try await FakeRedis { $0.first == "GET" ? "?\r\n" : FakeRedis.handshake($0) }
         try await AdapterScene.run(port: server.port) {
-            ($0.poolQueue, $0.retryAttempts, $0.retryOnTimeout) = (1, 2, false)
-            ($0.connectTimeout, $0.socketTimeout) = (.seconds(600), .seconds(600))
+            $0.poolQueue = 1
+            $0.retryAttempts = 2
+            $0.retryOnTimeout = false
+            $0.connectTimeout = .seconds(600)
+            $0.socketTimeout = .seconds(600)
         } _: { scene in
             let results = Lock<[RedisResult]>([])
             let adapter = scene.adapter

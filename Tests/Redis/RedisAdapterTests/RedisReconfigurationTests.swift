@@ -75,7 +75,8 @@ struct RedisReconfigurationTests {
             }
             try await AdapterScene.run(port: first.port) {
                 $0.sentinels = [.init(host: "127.0.0.1", port: sentinel.port)]
-                ($0.sentinelUser, $0.sentinelPassword) = ("watcher", "pw")
+                $0.sentinelUser = "watcher"
+                $0.sentinelPassword = "pw"
             } _: { node in
                 try await node.awaitUp()
                 master.withLock { $0 = second.port }

@@ -107,9 +107,11 @@ import Testing
                 try await scene.notify(register("best:a"), register("ws_broadcast"), register("r"), publish("r", 7))
                 #expect(try await eventually { scene.outcomes.count == 1 })
                 let channels = try server.command(["PUBSUB", "CHANNELS"])
-                #expect(channels.contains("other:best:a") && !channels.contains("chat_system"))
+                #expect(channels.contains("other:best:a"))
+                #expect(!channels.contains("chat_system"))
                 let keys = try server.command(["KEYS", "*"])
-                #expect(keys.contains("other:stream:r") && !keys.contains("chat_system"))
+                #expect(keys.contains("other:stream:r"))
+                #expect(!keys.contains("chat_system"))
                 #expect(try await eventually { try await scene.status.probeLatency != nil })
                 try server.command(["PUBLISH", "other:best:a", "[1]"])
                 #expect(try await eventually { scene.payloads.contains("[1]") })
@@ -241,7 +243,8 @@ import Testing
                     return reply?.cursor == 1
                 }
                 #expect(isKept, "\(String(describing: reply))")
-                #expect(reply?.publications.map(\.offset) == [1, 2] && reply?.head.epoch == epoch)
+                #expect(reply?.publications.map(\.offset) == [1, 2])
+                #expect(reply?.head.epoch == epoch)
             }
         }
     }

@@ -10,11 +10,19 @@ import Testing
     @Test("the status of several masters has the sum of their counters, the slowest probe and every warning")
     func sums() {
         var one = RedisAdapterStatus()
-        (one.breakerOpenings, one.poolRequests, one.poolRetries, one.counters.resets) = (1, 2, 3, 4)
-        (one.poolWaiting, one.server, one.probeLatency) = (5, "a", Interval.seconds(1))
+        one.breakerOpenings = 1
+        one.poolRequests = 2
+        one.poolRetries = 3
+        one.counters.resets = 4
+        one.poolWaiting = 5
+        one.server = "a"
+        one.probeLatency = Interval.seconds(1)
         var other = one
-        (other.server, other.probeLatency, other.isCallChannelDenied) = ("b", Interval.seconds(2), true)
-        (other.foreignPeers, other.otherDeployments) = (["n2"], ["7"])
+        other.server = "b"
+        other.probeLatency = Interval.seconds(2)
+        other.isCallChannelDenied = true
+        other.foreignPeers = ["n2"]
+        other.otherDeployments = ["7"]
         var total = one
         total.add(other)
         total.masters = [(1, one), (1, other)]
@@ -30,8 +38,10 @@ import Testing
     func ceiling() {
         for (limit, replicas, wanted) in [(10, 0, 5), (10, 2, 4), (2, 0, 1)] {
             var settings = RedisAdapterSettings()
-            (settings.maxConnections, settings.poolMinimum) = (limit, 99)
-            (settings.backplane.readers, settings.backplane.waitReplicas) = (3, replicas)
+            settings.maxConnections = limit
+            settings.poolMinimum = 99
+            settings.backplane.readers = 3
+            settings.backplane.waitReplicas = replicas
             var dials = 0
             RedisPool(settings: settings, dial: { _ in dials += 1 }).tick(.zero)
             #expect(dials == wanted)

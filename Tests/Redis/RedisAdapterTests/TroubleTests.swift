@@ -105,7 +105,8 @@ struct TroubleTests {
                 try server.command(["SCRIPT", "KILL"])
                 #expect(try await eventually { Set(node.payloads) == ["1", "2", "3", "4"] }, "\(node.payloads)")
                 #expect(try await eventually { node.outcomes.last == "4 at 2" }, "\(node.outcomes)")
-                #expect(node.payloads.count == 4 && node.payloads.filter { "23".contains($0) } == ["2", "3"])
+                #expect(node.payloads.count == 4)
+                #expect(node.payloads.filter { "23".contains($0) } == ["2", "3"])
                 #expect(try await node.status.attempts == 1)
             }
         }
@@ -201,18 +202,26 @@ struct TroubleTests {
         let second = RedisAddress(host: "127.0.0.1", port: servers[1].port)
         try await Server.run(servers) {
             try await AdapterScene.run(port: servers[0].port) {
-                ($0.otherServers, $0.backplane.topology, $0.retryAttempts) = ([second], .sharded, 0)
+                $0.otherServers = [second]
+                $0.backplane.topology = .sharded
+                $0.retryAttempts = 0
             } _: { node in
                 try await node.awaitUp()
                 _ = try await node.request((0..<64).map { RESPCommand("SET", RESPArgument("key\($0)"), "1") }).get()
                 #expect(try servers.allSatisfy { try $0.command(["KEYS", "key*"]).contains("key") })
                 var status = try await node.status
-                #expect(status.connections["publisher"] == 2 && status.attempts == 2 && status.masters.count == 2)
+                #expect(status.connections["publisher"] == 2)
+                #expect(status.attempts == 2)
+                #expect(status.masters.count == 2)
                 servers[1].kill()
                 #expect(try await eventually { node.events.contains { "\($0)".hasPrefix("fallback(\"\(second): ") } })
                 status = try await node.status
-                #expect(!status.isUp && status.isFallback && status.breaker != .closed && status.breakerOpenings > 0)
-                #expect(status.reason.hasPrefix("\(second): ") && node.events.count { "\($0)".hasPrefix("up") } == 1)
+                #expect(!status.isUp)
+                #expect(status.isFallback)
+                #expect(status.breaker != .closed)
+                #expect(status.breakerOpenings > 0)
+                #expect(status.reason.hasPrefix("\(second): "))
+                #expect(node.events.count { "\($0)".hasPrefix("up") } == 1)
             }
         }
     }

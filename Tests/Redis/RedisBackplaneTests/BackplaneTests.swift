@@ -69,7 +69,8 @@ import Testing
         scene.core.receive(.announce(partition, RoomName("best:a"), body: body("4")))
         #expect(payloads(scene.hubMessages()) == ["4"], "not before every subscription is confirmed")
         scene.confirm()
-        #expect(scene.events().contains(.recovered) && !scene.core.link.isFallback)
+        #expect(scene.events().contains(.recovered))
+        #expect(!scene.core.link.isFallback)
         scene.core.receive(.announce(partition, RoomName("best:a"), body: body("5")))
         #expect(payloads(scene.hubMessages()).isEmpty)
         #expect(scene.sent(.publisher).contains("PUBLISH chat_system:best:a 5"))
@@ -85,7 +86,8 @@ import Testing
         scene.core.onSubscriber(.push([text("subscribe"), text("chat_system:best:a"), .integer(2)]))
         #expect(scene.hubMessages().count == 1)
         scene.core.receive(.register(hub: 2, partition, RoomName("best:a"), count: 1))
-        #expect(scene.sent(.subscriber).isEmpty && scene.hubMessages().count == 1)
+        #expect(scene.sent(.subscriber).isEmpty)
+        #expect(scene.hubMessages().count == 1)
         scene.core.receive(.unregister(hub: 1, partition, RoomName("best:a"), count: 1))
         #expect(scene.sent(.subscriber).isEmpty)
         scene.core.receive(.unregister(hub: 2, partition, RoomName("best:a"), count: 1))
@@ -145,7 +147,8 @@ import Testing
         guard case .registered(let name, let head, true, _)? = scene.hubMessages().first else {
             return #expect(Bool(false))
         }
-        #expect(name == RoomName("r") && head == RoomHead(epoch: 50, first: 3, next: 9))
+        #expect(name == RoomName("r"))
+        #expect(head == RoomHead(epoch: 50, first: 3, next: 9))
         #expect(
             scene.sent(.reader(0)) == [
                 "XREAD COUNT 256 BLOCK 5000 STREAMS chat_system:stream:r chat_system:node:~wake:1:0 50-7 $"
@@ -241,7 +244,8 @@ import Testing
         for number: UInt64 in 1...2 { scene.core.receive(publish("r", number)) }
         scene.core.onReply(.publisher, .error(reason))
         guard case .published(_, .failure(let error))? = scene.hubMessages().last else { return #expect(Bool(false)) }
-        #expect(error == .refusedByRedis(reason) && scene.core.refusal == reason)
+        #expect(error == .refusedByRedis(reason))
+        #expect(scene.core.refusal == reason)
         scene.core.onReply(.publisher, text("50-0"))
         #expect(scene.core.refusal == nil)
         scene.core.receive(publish("r", 3))
@@ -330,7 +334,8 @@ import Testing
         scene.core.receive(.register(hub: 1, partition, RoomName("r"), count: 1))
         scene.open(epoch: 60, next: 3)
         guard case .registered(_, let head, _, _)? = scene.hubMessages().first else { return #expect(Bool(false)) }
-        #expect(head.epoch == 60 && head.next == 3)
+        #expect(head.epoch == 60)
+        #expect(head.next == 3)
     }
 
     @Test("a missing stream is recreated with a newer epoch, and appends keep their order")
@@ -407,7 +412,8 @@ import Testing
         }
         begin()
         answer([], left: 299_900)
-        #expect(scene.sent(.publisher).isEmpty && scene.hubMessages().isEmpty)
+        #expect(scene.sent(.publisher).isEmpty)
+        #expect(scene.hubMessages().isEmpty)
         scene.step(100)
         answer([.array([text("50-6"), .array([text("data"), text("1"), text("id"), text("k")])])], left: 299_800)
         guard case .published(_, .success(.duplicate(let position)))? = scene.hubMessages().first else {
@@ -448,7 +454,8 @@ import Testing
         scene.core.onReply(.publisher, .null)
         scene.core.onReply(.publisher, text("-"))
         scene.step(100)
-        #expect(scene.sent(.writer).count == 1 && !isSearching())
+        #expect(scene.sent(.writer).count == 1)
+        #expect(!isSearching())
         scene.core.onReply(.writer, text("50-0"))
         #expect(isSearching())
     }
@@ -555,7 +562,8 @@ import Testing
         _ = scene.hubMessages()
         scene.core.receive(.register(hub: 2, partition, RoomName("r"), count: 1))
         guard case .registered(_, let head, _, _)? = scene.hubMessages().first else { return #expect(Bool(false)) }
-        #expect(head.epoch == 50 && head.next == 4)
+        #expect(head.epoch == 50)
+        #expect(head.next == 4)
         scene.core.receive(.register(hub: 1, partition, RoomName("unknown"), count: 1))
         #expect(scene.hubMessages().isEmpty, "it may hold what a subscriber has not seen")
     }

@@ -200,7 +200,8 @@ extension Scene {
             return scene.sent(.reader(0)).count
         }
         scene.core.onReply(.reader(0), .error("WRONGTYPE key"))
-        #expect([400, 100].map(reads) == [0, 1] && scene.events() == [.refused("WRONGTYPE key")])
+        #expect([400, 100].map(reads) == [0, 1])
+        #expect(scene.events() == [.refused("WRONGTYPE key")])
         scene.core.onLinkLost("reset")
         scene.connect()
         #expect(reads(after: 600) == 1)
@@ -233,7 +234,9 @@ extension Scene {
     @Test("what overflows the queue or gets no echo is delivered locally, once", arguments: [false, true])
     func localDelivery(limitsBytes: Bool) {
         let scene = Scene {
-            ($0.usesPattern, $0.retryOnTimeout, $0.window) = (false, false, 3)
+            $0.usesPattern = false
+            $0.retryOnTimeout = false
+            $0.window = 3
             if limitsBytes { $0.queueBytes = 1 } else { $0.queueCount = 1 }
         }
         scene.connect()
@@ -256,7 +259,8 @@ extension Scene {
             scene.core.receive(publish("r", 2, key: "k"))
             scene.core.onReply(.publisher, text("50-0"))
             scene.core.settle()
-            #expect(scene.sent(.publisher).count == 1 && scene.sent(.writer).last == "WAIT 1 1000")
+            #expect(scene.sent(.publisher).count == 1)
+            #expect(scene.sent(.writer).last == "WAIT 1 1000")
             scene.core.onReply(.writer, text("50-3"))
         }
         appendWithDuplicate()
@@ -365,6 +369,7 @@ extension Scene {
         scene.core.onReply(.publisher, text("50-0"))
         for _ in 0..<3 { scene.core.receive(.announce(partition, RoomName("best:a"), body: body("1"))) }
         scene.core.onLinkLost("reset")
-        #expect(scene.core.counters.retried == 3 && scene.core.counters.appended == 0)
+        #expect(scene.core.counters.retried == 3)
+        #expect(scene.core.counters.appended == 0)
     }
 }

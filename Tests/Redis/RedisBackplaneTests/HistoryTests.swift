@@ -217,9 +217,13 @@ import Testing
             if isPlanned {
                 next.promote("h2")
                 // The old master now follows the new one without having discarded any data.
-                (master.isReplica, master.former, master.id) = (true, "h1", "h2")
+                master.isReplica = true
+                master.former = "h1"
+                master.id = "h2"
             } else {
-                (next.id, next.isReplica, next.isLogged) = ("h2", false, true)
+                next.id = "h2"
+                next.isReplica = false
+                next.isLogged = true
             }
             for node in nodes {
                 node.connect(next, at: isPlanned ? "b:1" : "a:1", witness: isPlanned ? master.history : nil)

@@ -67,7 +67,8 @@ final class ModelCluster {
     func migrate(_ pattern: String) {
         guard let source = masters[owner], let target = importer.flatMap({ masters[$0] }) else { return }
         for key in source("KEYS \(pattern)").elements?.compactMap(\.text) ?? [] {
-            let (dump, life) = (source("DUMP \(key)").bytes ?? [], max(0, source("PTTL \(key)").number ?? 0))
+            let dump = source("DUMP \(key)").bytes ?? []
+            let life = max(0, source("PTTL \(key)").number ?? 0)
             let reply = target.answer(RESPCommand("RESTORE", RESPArgument(key), RESPArgument(life), RESPArgument(dump)))
             precondition(reply.errorText == nil, "\(key) is on both servers")
             _ = source("DEL \(key)")
@@ -77,7 +78,8 @@ final class ModelCluster {
     func assign(to port: Int) {
         for old in subscriptions where old.server.address.port != port { push("sunsubscribe", old, .integer(0)) }
         subscriptions.removeAll { $0.server.address.port != port }
-        (owner, importer) = (port, nil)
+        owner = port
+        importer = nil
     }
 
     func killOwner() {
@@ -112,7 +114,8 @@ final class ModelCluster {
         case "WATCH", "UNWATCH": return .simple("OK")
         case "CLUSTER": return slots
         case "SPUBLISH":
-            let (channel, payload) = (Array(command.arguments[1].bytes), Array(command.arguments[2].bytes))
+            let channel = Array(command.arguments[1].bytes)
+            let payload = Array(command.arguments[2].bytes)
             for target in subscriptions where target.channel == channel && target.server.address.port == port {
                 if !dropsSignals { push("smessage", target, .bulk(payload)) }
             }
@@ -155,7 +158,9 @@ final class RoutedNode {
 
     init(_ number: UInt64, _ cluster: ModelCluster, now: Instant) {
         var settings = BackplaneSettings()
-        (settings.node, settings.seed, settings.topology) = ("n\(number)", number, .cluster)
+        settings.node = "n\(number)"
+        settings.seed = number
+        settings.topology = .cluster
         settings.socketTimeout = .seconds(60)
         settings.readCount = 4
         settings.namespaces = NamespaceTable([
@@ -212,7 +217,9 @@ final class RoutedNode {
     }
 
     private func perform(_ directive: BackplaneDirective, _ server: BackplaneServer) {
-        let (core, port, cluster) = (server.core, server.address.port, cluster)
+        let core = server.core
+        let port = server.address.port
+        let cluster = cluster
         switch directive {
         case .connect where !server.isStandIn:
             if cluster.masters[port] == nil { core.onLinkLost("refused") } else { core.onConnected() }

@@ -38,7 +38,9 @@ final class ModelRedis {
 
     /// `REPLICAOF NO ONE`
     func promote(_ id: String) {
-        (former, self.id, isReplica) = (self.id, id, false)
+        former = self.id
+        self.id = id
+        isReplica = false
     }
 
     private var info: String {

@@ -78,7 +78,8 @@ import Testing
 
     @Test("only a consumer's first start is stored, within a batch and later")
     func lateStart() {
-        let (redis, node) = (ModelRedis("h"), ModelNode("n1"))
+        let redis = ModelRedis("h")
+        let node = ModelNode("n1")
         node.connect(redis)
         node.subscribe()
         for number in 1...3 { node.publish("\(number)") }
@@ -91,7 +92,9 @@ import Testing
 
     @Test("a shared cursor only moves forward, within a batch and when two nodes race")
     func cursorMovesForward() {
-        let (redis, slow, quick) = (ModelRedis("h"), ModelNode("n1"), ModelNode("n2"))
+        let redis = ModelRedis("h")
+        let slow = ModelNode("n1")
+        let quick = ModelNode("n2")
         for node in [slow, quick] {
             node.connect(redis)
             node.subscribe()
@@ -170,7 +173,8 @@ import Testing
         for (kind, suffix) in [("subscribe", "~probe~n1"), ("subscribe", ""), ("psubscribe", ":*")] {
             scene.core.onSubscriber(.push([text(kind), text("chat_system" + suffix), .integer(1)]))
         }
-        #expect(scene.core.link.phase == .up && scene.disconnects().isEmpty)
+        #expect(scene.core.link.phase == .up)
+        #expect(scene.disconnects().isEmpty)
         #expect(scene.core.isCallChannelDenied)
         scene.step()
         #expect(scene.pooled().contains { $0.1.first == "SET chat_system:node:n1 1000 PX 20000" })
@@ -186,7 +190,8 @@ import Testing
     func revocations() throws {
         var redis = ModelRedis("h1")
         let ann = Array("ann".utf8)
-        var (first, second) = (RevocationLog(names), RevocationLog(names))
+        var first = RevocationLog(names)
+        var second = RevocationLog(names)
         _ = redis.answer(try #require(first.revoke(ann, for: .seconds(60), at: 1000)))
         refresh(&first, from: redis)
         redis = ModelRedis("h2")
@@ -198,7 +203,8 @@ import Testing
         #expect(second.times == [ann: 5000])
         _ = redis.answer(try #require(second.revoke(ann, for: nil, at: 1000)))
         refresh(&first, from: redis)
-        #expect(first.times.isEmpty && redis("XLEN p:revocations") == .integer(1))
+        #expect(first.times.isEmpty)
+        #expect(redis("XLEN p:revocations") == .integer(1))
         #expect(first.extend(ann, to: 9000) == nil)
         refresh(&first, from: redis, at: 1_000_000)
         #expect(redis("XLEN p:revocations") == .integer(0))
@@ -206,7 +212,8 @@ import Testing
 
     @Test("a revocation that is extended to a postdated token lasts as much longer")
     func extendedRevocation() throws {
-        let (redis, ann) = (ModelRedis("h"), Array("ann".utf8))
+        let redis = ModelRedis("h")
+        let ann = Array("ann".utf8)
         var log = RevocationLog(names)
         _ = redis.answer(try #require(log.revoke(ann, for: .seconds(1000), at: 1000)))
         refresh(&log, from: redis)
@@ -219,7 +226,8 @@ import Testing
 
     @Test("a running node ends a revocation with its period, without reading the whole stream again")
     func revocationEnds() throws {
-        let (redis, ann) = (ModelRedis("h"), Array("ann".utf8))
+        let redis = ModelRedis("h")
+        let ann = Array("ann".utf8)
         var log = RevocationLog(names)
         _ = redis.answer(try #require(log.revoke(ann, for: .seconds(2), at: 1000)))
         refresh(&log, from: redis)
@@ -231,8 +239,10 @@ import Testing
 
     @Test("a shorter revocation ends a longer one, also on a node that was disconnected until it had ended")
     func shortenedRevocation() throws {
-        let (redis, ann) = (ModelRedis("h"), Array("ann".utf8))
-        var (present, absent) = (RevocationLog(names), RevocationLog(names))
+        let redis = ModelRedis("h")
+        let ann = Array("ann".utf8)
+        var present = RevocationLog(names)
+        var absent = RevocationLog(names)
         _ = redis.answer(try #require(present.revoke(ann, for: .seconds(3600), at: 1000)))
         refresh(&present, from: redis)
         refresh(&absent, from: redis)
@@ -243,13 +253,15 @@ import Testing
         for now: Timestamp in [700_000, 701_000, 702_000] { refresh(&present, from: redis, at: now) }
         refresh(&absent, from: redis, at: 703_000)
         refresh(&present, from: redis, at: 703_000)
-        #expect(present.times.isEmpty && absent.times.isEmpty)
+        #expect(present.times.isEmpty)
+        #expect(absent.times.isEmpty)
 
         _ = redis.answer(try #require(present.revoke(ann, for: .seconds(1), at: 704_000)))
         refresh(&absent, from: redis, at: 704_000)
         #expect(absent.times == [ann: 704_000])
         refresh(&absent, from: redis, at: 4_000_000)
-        #expect(absent.times.isEmpty && redis("XLEN p:revocations") == .integer(0))
+        #expect(absent.times.isEmpty)
+        #expect(redis("XLEN p:revocations") == .integer(0))
     }
 
     private func revocation(_ number: Int, _ user: String, since: Int = 1, lifted: Int = 0) -> RESPValue {
@@ -268,7 +280,9 @@ import Testing
         ])
         _ = log.finish(pass, at: 0)
         let active = log.table.rows.map { $0.user }
-        #expect(active == [ann] && log.revision == 3 && log.extend(ann, to: 5) == nil)
+        #expect(active == [ann])
+        #expect(log.revision == 3)
+        #expect(log.extend(ann, to: 5) == nil)
         let lift = log.revoke(ann, for: nil, at: 1)?.arguments.map { String(decoding: $0.bytes, as: UTF8.self) }
         #expect(lift?.joined(separator: " ") == "XADD p:revocations * user ann since 6 until 9000 lifted 1")
         for (now, count) in [(Timestamp(8999), 1), (9000, 0)] {

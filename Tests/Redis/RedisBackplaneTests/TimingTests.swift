@@ -15,7 +15,8 @@ private struct Rig {
 
     init(_ topology: RedisTopology = .single, retention: UInt64 = 0, roomLimit: Int = 100) throws {
         var settings = BackplaneSettings()
-        (settings.topology, settings.rooms) = (topology, roomLimit)
+        settings.topology = topology
+        settings.rooms = roomLimit
         settings.namespaces = NamespaceTable([NamespacePolicy(retentionMilliseconds: retention)])
         context = BackplaneContext(settings: settings, now: .zero, wall: 1000)
         rooms = StreamRegistry(context)
@@ -68,7 +69,8 @@ private struct Rig {
     @Test("probes, polls and refusal events keep their intervals, and each connection checks for eviction once")
     func monitors() throws {
         let rig = try Rig()
-        let (link, history) = (LinkMonitor(rig.context), HistoryMonitor(rig.context))
+        let link = LinkMonitor(rig.context)
+        let history = HistoryMonitor(rig.context)
         link.probeIfDue()
         link.onProbeReceived(Array("1".utf8))
         rig.expectPause(5000) { link.probeIfDue() }

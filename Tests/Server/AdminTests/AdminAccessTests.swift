@@ -17,7 +17,9 @@ import Testing
         func verify(_ token: ArraySlice<UInt8>, at time: Timestamp) throws(TokenRefusal) -> TokenClaims {
             let words = String(decoding: token, as: UTF8.self).components(separatedBy: " ")
             var claims = TokenClaims()
-            (claims.user, claims.roles, claims.issued) = (Array(words[0].utf8), words, Timestamp(words.last ?? ""))
+            claims.user = Array(words[0].utf8)
+            claims.roles = words
+            claims.issued = Timestamp(words.last ?? "")
             return claims
         }
     }

@@ -31,7 +31,8 @@ import Testing
         #expect(shown(BundleRedaction.apply(to: Array(json.utf8))) == "advice alert cause disk owner room user warning")
         #expect([##"{"error":"#why"}"##, "[#a"].map { shown(PublicStatus.redact(Array($0.utf8))) } == ["why", ""])
         var (report, region) = (try StatusReport(json: Array(json.utf8)), RegionReport(role: .primary))
-        (region.problems, region.diverged) = (["#problem"], ["#path"])
+        region.problems = ["#problem"]
+        region.diverged = ["#path"]
         report.region = region
         #expect(shown(PublicStatus.redact(Array(report.json().utf8))) == "owner")
     }
@@ -39,7 +40,9 @@ import Testing
     @Test func `merged lists of rooms add up only rooms without an owner, and count those beyond the limit`() {
         func room(_ name: String, _ node: String?, bytes: Int, rate: Int, subscribers: Int) -> RoomList.Room {
             var room = RoomList.Room(name: name)
-            (room.node, room.bytes, room.subscribers) = (node, bytes, subscribers)
+            room.node = node
+            room.bytes = bytes
+            room.subscribers = subscribers
             (room.rate, room.byteRate) = (rate, rate * 10)
             return room
         }
@@ -67,9 +70,15 @@ import Testing
 
     @Test func `a cluster is in contact if any node is, and has the problems of all nodes`() throws {
         var (one, other) = (RegionReport(role: .primary), RegionReport(role: .primary))
-        (one.silenceMilliseconds, one.problems, one.diverged) = (3001, ["b"], ["n1"])
-        (other.silenceMilliseconds, other.problems, other.hasSameNamespaces) = (3000, ["b", "a"], false)
-        (one.progress.partitions, one.progress.writable, one.progress.copying) = (4, 3, 1)
+        one.silenceMilliseconds = 3001
+        one.problems = ["b"]
+        one.diverged = ["n1"]
+        other.silenceMilliseconds = 3000
+        other.problems = ["b", "a"]
+        other.hasSameNamespaces = false
+        one.progress.partitions = 4
+        one.progress.writable = 3
+        one.progress.copying = 1
         other.progress = one.progress
         let all = try #require(RegionReport(merging: [one, other]))
         #expect([all, one, RegionReport(role: .primary)].map(\.isInContact) == [true, false, false])

@@ -95,7 +95,8 @@ import Tracing
         }
         let (access, logger) = (AdminAccess(password: "all"), Logger(label: "") { _ in SwiftLogNoOpLogHandler() })
         var handler = AdminHandler(dispatcher: dispatcher, access: access, audit: logs[0], logger: logger)
-        (handler.auditsReads, handler.denials) = (true, logs[1])
+        handler.auditsReads = true
+        handler.denials = logs[1]
         var answers: [String] = []
         for (line, login) in [
             ("GET /health/cluster", ""), ("GET /nodes/n1/health/cluster", ""), ("GET /health/cluster", "ann:all"),

@@ -203,7 +203,9 @@ import Testing
         let configuration = try load(text)
         var guest = ClusterConfiguration.Role()
         guest.name = "guest"
-        (guest.connections, guest.connectionsPerUser, guest.publishesPerUser) = (9, 2, 3)
+        guest.connections = 9
+        guest.connectionsPerUser = 2
+        guest.publishesPerUser = 3
         #expect(configuration.roles == [guest])
         #expect(configuration.differences(from: try load("")) == ["role"])
         #expect {

@@ -109,7 +109,9 @@ import Testing
     func backends() {
         func keys(_ url: String) -> [String] {
             var open = configuration()
-            (open.auth.connectURL, open.gateway.rpcURL, open.gateway.rpcRoutes) = (url, url, ["a=" + url])
+            open.auth.connectURL = url
+            open.gateway.rpcURL = url
+            open.gateway.rpcRoutes = ["a=" + url]
             return open.listenerOpenings.map(\.key)
         }
         #expect(keys("http://example.org/a") == ["auth.connect_url", "gateway.rpc_url", "gateway.rpc_routes"])

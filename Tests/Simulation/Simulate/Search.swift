@@ -33,7 +33,8 @@ final class Search: Sendable {
     private let tally: Lock<Tally>
 
     init(_ plan: Plan, scenario: @escaping @Sendable (UInt64) -> Scenario) {
-        (self.plan, self.scenario) = (plan, scenario)
+        self.plan = plan
+        self.scenario = scenario
         tally = Lock(Tally(summary: Summary(firstSeed: plan.first)))
     }
 

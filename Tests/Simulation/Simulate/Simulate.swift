@@ -114,7 +114,10 @@ struct Simulate: ParsableCommand {
         let first = seed ?? from ?? (minutes == nil ? 0 : UInt64.random(in: 0..<1 << 40))
         let count = seed != nil ? 1 : seeds ?? (minutes == nil ? 1000 : .max)
         var plan = Search.Plan(first: first, count: count, seconds: minutes.map { $0 * 60 }, jobs: jobs)
-        (plan.keepsGoing, plan.runsTwice, plan.isVerbose, plan.isQuiet) = (keepGoing, twice, verbose, json)
+        plan.keepsGoing = keepGoing
+        plan.runsTwice = twice
+        plan.isVerbose = verbose
+        plan.isQuiet = json
         plan.shrinks = !noShrink && (seed == nil || only == nil)
         let summary = Search(plan) { scenario($0) }.run()
         print(json ? try encode(summary) : seed != nil ? summary.headline : summary.text)

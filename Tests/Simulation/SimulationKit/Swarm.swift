@@ -82,7 +82,8 @@ struct Swarm {
         // A clone takes 4 s to conclude that its original is running, and a switch-over needs all groups of both
         // clusters to work at the same time.
         if scenario.has(.clonedDisk) || scenario.has(.standby) {
-            (faultSpacing, faultPhase) = (faultSpacing * 2, faultPhase + .seconds(2))
+            faultSpacing = faultSpacing * 2
+            faultPhase = faultPhase + .seconds(2)
         }
         if scenario.has(.longPause) { faultPhase = faultPhase + .seconds(4) }
         tick = random.pick([.milliseconds(10), .milliseconds(20)])
@@ -124,13 +125,20 @@ struct Swarm {
     /// A cluster of this size with the default settings, and one room.
     init(productionNodes count: Int, seed: UInt64) {
         self.init(Scenario(seed: seed, only: []))
-        (nodes, shards, replicationFactor, agreesOnTime) = (count, [1], 3, true)
+        nodes = count
+        shards = [1]
+        replicationFactor = 3
+        agreesOnTime = true
         // About ten for each node, as `cluster.partitions` advises.
         partitions = 1
         while partitions < 8 * count { partitions *= 2 }
         (habits, rooms) = ([], ["room-0"])
-        (tick, latency, syncTime) = (.milliseconds(20), .microseconds(500), .milliseconds(1))
-        (publishSpacing, payload, log) = (.milliseconds(10), 128, LogSettings())
+        tick = .milliseconds(20)
+        latency = .microseconds(500)
+        syncTime = .milliseconds(1)
+        publishSpacing = .milliseconds(10)
+        payload = 128
+        log = LogSettings()
         // Simulated disks are in memory.
         log.walFileSize = 256 << 10
         broker = Swarm.defaultBroker(nodes, partitions, replicationFactor, broker.hub.namespaces)
@@ -153,10 +161,13 @@ struct Swarm {
         // Depending on this argument count, all commands, most writes or no commands count as slow.
         broker.slowElements = random.pick([2, 3, 20_000, 20_000])
         guard scenario.has(.locks) else { return }
-        (broker.keyAck, broker.keyMemory) = (.quorum, MemoryLimit())
+        broker.keyAck = .quorum
+        broker.keyMemory = MemoryLimit()
         broker.slowElements = LockClient.slowArguments
         // Leaves a log to replay.
-        (broker.snapshotEntries, broker.snapshotBytes, broker.cleanup) = (1000, 64 << 20, .seconds(3))
+        broker.snapshotEntries = 1000
+        broker.snapshotBytes = 64 << 20
+        broker.cleanup = .seconds(3)
     }
 
     private mutating func drawRegion(_ random: inout Xoshiro256, _ primary: Swarm?) {
@@ -267,7 +278,8 @@ struct Swarm {
         settings.comparisonInterval = .seconds(2)
         settings.scrubInterval = .seconds(5)
         settings.degradedAfter = .milliseconds(500)
-        (settings.outage.delay, settings.outage.calm) = (.milliseconds(200), .seconds(1))
+        settings.outage.delay = .milliseconds(200)
+        settings.outage.calm = .seconds(1)
         settings.hub.requestTimeout = .milliseconds(random.pick([500, 2000]))
         settings.cursorFlush = .milliseconds(random.pick([50, 300]))
         // Housekeeping writes an entry per partition. If it ran too often, many partitions on a slow disk would never

@@ -10,7 +10,8 @@ package final class Trace {
 
     /// Events from the virtual second `start` on go to `output`.
     package init(from start: Double = 0, to output: ((String) -> Void)? = nil) {
-        (self.start, self.output) = (start, output)
+        self.start = start
+        self.output = output
     }
 
     func note(_ a: UInt64, _ b: UInt64 = 0, _ c: UInt64 = 0) {

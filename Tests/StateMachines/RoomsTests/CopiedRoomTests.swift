@@ -16,7 +16,8 @@ import Testing
 
     @Test("a standby finds the primary's spilled messages in its own log")
     func spilled() throws {
-        var (primary, standby) = (try Partition.editing(), try Partition(tail: 0))
+        var primary = try Partition.editing()
+        var standby = try Partition(tail: 0)
         try primary.adoptSpilling()
         try primary.post(Partition.message("1"))
         try primary.spill()
@@ -35,7 +36,8 @@ import Testing
 
     @Test("a standby reads the primary's history from its own log, also after a sweep and a forced promotion")
     func history() throws {
-        var (primary, standby) = (try primary(), try Partition(tail: 0))
+        var primary = try primary()
+        var standby = try Partition(tail: 0)
         for data in [seal, beginLoad, CopyCommand.chunk(primary.state.encodeSnapshot()).encoded] {
             try standby.append(data)
         }
@@ -95,6 +97,7 @@ import Testing
             command: commands[1].encoded()[...]
         )
         let logged = try LoggedPublishes(entry: batch.bytes)
-        #expect(logged.time == 500 && logged.commands == commands)
+        #expect(logged.time == 500)
+        #expect(logged.commands == commands)
     }
 }

@@ -30,7 +30,8 @@ import Testing
     @Test("each consumer of each room has its own position, until the batch is taken")
     func owners() {
         var (batch, updates) = (CursorBatch(), [update(1), update(2), update(3)])
-        (updates[1].room, updates[2].consumer) = (RoomName("other"), [2])
+        updates[1].room = RoomName("other")
+        updates[2].consumer = [2]
         for update in updates { batch.note(update) }
         let (found, taken) = (batch.update(of: [2], in: RoomName("r")), batch.take())
         #expect(found == updates[2] && taken == updates && batch.update(of: [2], in: RoomName("r")) == nil)

@@ -35,7 +35,8 @@ extension Partition {
             let texts = (0..<70).map { "\(round).\($0)" }
             let bodies = texts.map { MessageBody(payload: ArraySlice($0.utf8)).encoded()[...] }
             var command = StreamCommand(.appendOrCreate, by: Author(ann))
-            (command.messages, command.producer) = (bodies, ProducerStamp(id: [1], epoch: 0, sequence: round))
+            command.messages = bodies
+            command.producer = ProducerStamp(id: [1], epoch: 0, sequence: round)
             let batch = RoomOperation.stream(room, command).encoded()
             let single = PublishCommand(room: room, body: bodies[0]).encoded()
             // The relay repeats the batch, and then its producer does.

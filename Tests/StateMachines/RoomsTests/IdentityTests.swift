@@ -105,7 +105,8 @@ extension Partition {
     @Test("a request is a repeat to the end of its window, whatever its user's limits, but not for another user")
     func receipts() throws {
         var partition = try Partition(level: 4)
-        let (due, window) = (partition.now + 1000, RoomLimits().keyWindow)
+        let due = partition.now + 1000
+        let window = RoomLimits().keyWindow
         try partition.remind(after: 1000, by: ann)
         partition.now += window
         #expect(try partition.remind(after: 1000, by: Author(ann.user)) == .scheduled(due))
@@ -135,7 +136,8 @@ extension Partition {
         try partition.remind(after: 1000)
         try partition.publish("a", ["1"])
         try partition.entry { $0.recover(epochSeed: 77) }
-        #expect(partition.state.scheduledCount == 1 && partition.state.lineage(of: room).isEmpty)
+        #expect(partition.state.scheduledCount == 1)
+        #expect(partition.state.lineage(of: room).isEmpty)
         #expect(partition.state.format == PartitionFormat.adopted(at: 3))
     }
 
@@ -165,7 +167,8 @@ extension Partition {
         try partition.store("c", CursorDetails())
         try partition.restart()
         let failures = partition.state.cursorDetails(Array("c".utf8), in: room).failures
-        #expect(failures.count(at: 1) == 3 && failures.count(at: 2) == 0)
+        #expect(failures.count(at: 1) == 3)
+        #expect(failures.count(at: 2) == 0)
     }
 
     @Test("the log can be read past the cursor of a user with a long name")

@@ -47,7 +47,8 @@ private func offset(_ outcome: PublishOutcome?) -> UInt64? {
             #expect(read.map(\.1) == (from...200).map { "a\(($0 - 1) * 2)" })
         }
         let tail = try partition.read("b", from: 700)
-        #expect(tail.first?.0 == 700 && tail.last?.0 == 800)
+        #expect(tail.first?.0 == 700)
+        #expect(tail.last?.0 == 800)
     }
 
     @Test("a producer's retry gets its first offset; gaps, old generations and unknown producers are told apart")
@@ -151,9 +152,11 @@ private func offset(_ outcome: PublishOutcome?) -> UInt64? {
         }
         #expect(partition.state.head(of: RoomName("count:x")).first == 491)
         let bytes = partition.state.head(of: RoomName("bytes:x"))
-        #expect(bytes.next - bytes.first >= 1000 / 11 && bytes.next - bytes.first <= 1000 / 11 + 64)
+        #expect(bytes.next - bytes.first >= 1000 / 11)
+        #expect(bytes.next - bytes.first <= 1000 / 11 + 64)
         let time = partition.state.head(of: RoomName("time:x"))
-        #expect(time.next - time.first >= 60 && time.next - time.first <= 60 + 64)
+        #expect(time.next - time.first >= 60)
+        #expect(time.next - time.first <= 60 + 64)
         #expect(partition.state.logFloor > 1000, "unneeded entries may be dropped")
         partition.now += 120_000
         try partition.entry { $0.housekeeping() }
@@ -173,21 +176,26 @@ private func offset(_ outcome: PublishOutcome?) -> UInt64? {
     func reconfigured() throws {
         var partition = try Partition()
         try partition.publish("a", ["1", "2", "3"])
-        let (epoch, time) = (partition.head("unused").epoch, partition.now)
+        let epoch = partition.head("unused").epoch
+        let time = partition.now
         let other = NamespacePolicy(prefix: [98], deliveryClass: .bestEffort, priority: .low, messageTimeToLive: 7)
         let table = NamespaceTable([NamespacePolicy(retentionCount: 1), other])
         partition.now -= 1000
         try partition.entry { $0.configure(table, epochSeed: 5) }
         try partition.entry { $0.housekeeping() }
-        #expect(partition.head("a").first == 3 && partition.head("unused").epoch == epoch)
-        #expect(partition.state.now == time && partition.state.namespaces == table)
-        #expect(partition.state.stores(RoomName("a")) && !partition.state.stores(RoomName("b")))
+        #expect(partition.head("a").first == 3)
+        #expect(partition.head("unused").epoch == epoch)
+        #expect(partition.state.now == time)
+        #expect(partition.state.namespaces == table)
+        #expect(partition.state.stores(RoomName("a")))
+        #expect(!partition.state.stores(RoomName("b")))
     }
 
     @Test("a read ends at its limits and leaves out exactly what has expired", arguments: [0, 1 << 20])
     func readLimits(tail: Int) throws {
         var partition = try Partition(namespaces: [NamespacePolicy(retentionMilliseconds: 1000)], tail: tail)
-        let (room, start) = (RoomName("a"), partition.now)
+        let room = RoomName("a")
+        let start = partition.now
         for text in ["1", "2", "3"] {
             partition.now += 1
             try partition.publish("a", [text])
@@ -250,7 +258,8 @@ private func offset(_ outcome: PublishOutcome?) -> UInt64? {
         let room = RoomName("a")
         let epoch = partition.head("a").epoch
         let name = Array("phone".utf8)
-        let (ann, carl) = (ConsumerName.make(name, of: [1]), ConsumerName.make(name, of: [2]))
+        let ann = ConsumerName.make(name, of: [1])
+        let carl = ConsumerName.make(name, of: [2])
         func move(_ consumer: [UInt8], to offset: UInt64, _ partition: inout Partition) throws {
             let position = Position(epoch: epoch, offset: offset)
             try partition.entry { $0.cursors([CursorUpdate(room: room, consumer: consumer, position: position)]) }
@@ -259,19 +268,23 @@ private func offset(_ outcome: PublishOutcome?) -> UInt64? {
         try partition.entry { $0.adopt(format: PartitionFormat.newest) }
         let claim = try #require(partition.state.claim(of: ann, in: room))
         try partition.entry { $0.cursors([claim]) }
-        #expect(partition.state.cursor(ann, in: room) == 1 && partition.state.claim(of: ann, in: room) == nil)
+        #expect(partition.state.cursor(ann, in: room) == 1)
+        #expect(partition.state.claim(of: ann, in: room) == nil)
         try move(ann, to: 2, &partition)
-        #expect(partition.state.cursor(carl, in: room) == nil && partition.state.cursor(name, in: room) == nil)
+        #expect(partition.state.cursor(carl, in: room) == nil)
+        #expect(partition.state.cursor(name, in: room) == nil)
         try move(carl, to: 3, &partition)
         let restored = try PartitionState(partition: PartitionID(3), snapshot: partition.state.encodeSnapshot())
-        #expect(restored.cursor(ann, in: room) == 2 && restored.cursor(carl, in: room) == 3)
+        #expect(restored.cursor(ann, in: room) == 2)
+        #expect(restored.cursor(carl, in: room) == 3)
     }
 
     @Test("a cursor without a user is not claimed with an offset of a former epoch")
     func claimInNewEpoch() throws {
         var partition = try Partition()
         try partition.publish("a", ["1", "2", "3"])
-        let (room, ann) = (RoomName("a"), ConsumerName.make([7], of: [1]))
+        let room = RoomName("a")
+        let ann = ConsumerName.make([7], of: [1])
         let position = Position(epoch: partition.head("a").epoch, offset: 3)
         try partition.entry { $0.cursors([CursorUpdate(room: room, consumer: [7], position: position)]) }
         try partition.entry { $0.adopt(format: PartitionFormat.newest) }
@@ -294,7 +307,8 @@ private func offset(_ outcome: PublishOutcome?) -> UInt64? {
         try partition.entry { $0.recover(epochSeed: 77) }
         #expect(partition.state.isCursorOfFormerEpoch([7], in: room))
         try move(to: 1, &partition)
-        #expect(partition.state.cursor([7], in: room) == 1 && !partition.state.isCursorOfFormerEpoch([7], in: room))
+        #expect(partition.state.cursor([7], in: room) == 1)
+        #expect(!partition.state.isCursorOfFormerEpoch([7], in: room))
     }
 
     @Test("a cursor only moves forward, never past the room's end, and may be set before the first message")
@@ -398,7 +412,8 @@ private func offset(_ outcome: PublishOutcome?) -> UInt64? {
 
     @Test("a sender's room info uses a separate encoding, which nodes at feature level 2 do not support")
     func senders() throws {
-        let (user, info) = (Array("ann".utf8)[...], Array("1".utf8)[...])
+        let user = Array("ann".utf8)[...]
+        let info = Array("1".utf8)[...]
         for (roomInfo, flags) in [([], 9), (info, 17)] as [(ArraySlice<UInt8>, UInt8)] {
             let sender = MessageBody.Sender(user: user, client: user, info: info, roomInfo: roomInfo)
             let body = MessageBody(payload: info, sender: sender)

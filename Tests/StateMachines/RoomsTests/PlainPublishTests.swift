@@ -8,7 +8,8 @@ import Testing
         var partition = try Partition()
         try partition.entry { $0.adopt(format: PartitionFormat.identity) }
         // These names share a hint.
-        let (first, second) = ("a:same-ending", "b:same-ending")
+        let first = "a:same-ending"
+        let second = "b:same-ending"
         let rooms = [first, first, first, second, second, second, first, first, second]
         for (number, room) in rooms.enumerated() {
             // The second one is a retry.
@@ -22,7 +23,8 @@ import Testing
                 let entry = try #require(partition.log.last)
                 var effects: [PartitionState.Effect] = []
                 try cold.apply(index: entry.index, data: entry.data, into: &effects, needsEffects: false)
-                #expect(outcomes.count == 1 && cold.digest == partition.state.digest)
+                #expect(outcomes.count == 1)
+                #expect(cold.digest == partition.state.digest)
             }
         }
         #expect(try partition.read(first, from: 1).map(\.1) == ["0", "1", "2", "6", "7"])

@@ -33,7 +33,8 @@ private func newPartition(
         partition.now += 10_001
         #expect(try partition.end(["order"]) == 1)
         let gone = partition.head("order")
-        #expect(gone.epoch != before.epoch && gone.next == 1)
+        #expect(gone.epoch != before.epoch)
+        #expect(gone.next == 1)
         try partition.publish("order", ["2"])
         #expect(partition.head("order") == RoomHead(epoch: gone.epoch, first: 1, next: 2))
         #expect(try partition.read("order", from: 1).map(\.1) == ["2"])
@@ -98,7 +99,9 @@ private func newPartition(
 
     @Test("the first thing in a room to expire is due at its time, and is removed neither earlier nor later")
     func dueTimes() throws {
-        let (room, day, stamp) = (RoomName("a"), UInt64(86_400_000), ProducerStamp(id: [1], epoch: 0, sequence: 0))
+        let room = RoomName("a")
+        let day = UInt64(86_400_000)
+        let stamp = ProducerStamp(id: [1], epoch: 0, sequence: 0)
         func publish(_ producer: ProducerStamp?, _ key: ArraySlice<UInt8>, by user: UserKey = .unknown) -> [UInt8] {
             PublishCommand(room: room, producer: producer, idempotencyKey: key, body: [1], author: Author(user))
                 .encoded()
@@ -132,7 +135,9 @@ private func newPartition(
     @Test("the owner learns which rooms have expired or are vacant, and when the partition is crowded")
     func candidates() throws {
         var partition = try newPartition(limits: RoomLimits(roomsPerPartition: 4))
-        let (a, b, c) = (RoomName("a"), RoomName("b"), RoomName("c"))
+        let a = RoomName("a")
+        let b = RoomName("b")
+        let c = RoomName("c")
         let due = partition.now + 10_001
         for room in ["a", "b"] { try partition.publish(room, ["1"]) }
         #expect(!partition.state.isCrowded)
@@ -260,7 +265,8 @@ private func newPartition(
                 sizes.append((residentBytes(), state.encodeSnapshot().count, index - state.logFloor))
             }
         }
-        let (early, late) = (sizes[0], sizes[1])
+        let early = sizes[0]
+        let late = sizes[1]
         #expect(state.roomCount <= 12_000)
         #expect(Double(late.snapshot) <= Double(early.snapshot) * 1.2)
         #expect(late.log <= early.log + 2)
@@ -369,7 +375,8 @@ private func newPartition(
         partition.now += 30 * 24 * 3_600_000 - 60_000
         try partition.entry { $0.housekeeping() }
         let head = partition.head("long:a")
-        #expect(head.first > 1 && head.first < head.next)
+        #expect(head.first > 1)
+        #expect(head.first < head.next)
         #expect(try partition.read("long:a", from: 1).first?.0 == head.first)
         partition.now += 120_000
         try partition.entry { $0.housekeeping() }
@@ -423,7 +430,8 @@ private func newPartition(
     func recreatedInSweep(isNoticed: Bool) throws {
         var partition = try newPartition(tail: 0)
         for room in ["a", "b"] { try partition.publish(room, ["old"]) }
-        var (seen, sweep) = (partition.state, try #require(LogSweep(partition.state, at: partition.now)))
+        var seen = partition.state
+        var sweep = try #require(LogSweep(partition.state, at: partition.now))
         for entry in partition.log[2...] { try sweep.consume(entry, seen) }
         _ = try partition.send(RoomOperation.clear(RoomName("a")).encoded())
         _ = try partition.end(["a"])

@@ -70,11 +70,13 @@ import Testing
     @Test("a snapshot keeps the index, which changes neither the digest nor the snapshots for older versions")
     func saved() throws {
         var (partition, entries) = try sparse()
-        let (digest, plain) = (partition.state.digest, partition.state.encodeSnapshot())
+        let digest = partition.state.digest
+        let plain = partition.state.encodeSnapshot()
         let indexed = partition.state.encodeSnapshot(withIndex: true)
         #expect(indexed.count - plain.count < 2 * partition.log.count)
         try restart(&partition, from: indexed)
-        #expect(partition.state.hasIndex && partition.state.digest == digest)
+        #expect(partition.state.hasIndex)
+        #expect(partition.state.digest == digest)
         #expect(partition.state.encodeSnapshot() == plain)
         try partition.publish("all:a", ["after the restart"])
         entries.append(partition.state.applied)
@@ -136,7 +138,8 @@ import Testing
             default: try partition.publish(room, (0...number(below: 5)).map { "\(step).\($0)" })
             }
             guard step % 7 == 0 else { continue }
-            let (name, state) = (RoomName(room), partition.state)
+            let name = RoomName(room)
+            let state = partition.state
             let head = state.head(of: name, at: state.now)
             let from = head.first + UInt64(number(below: Int(head.next - head.first) + 1))
             let limit = 1 + number(below: 100)

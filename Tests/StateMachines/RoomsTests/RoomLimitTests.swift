@@ -10,10 +10,12 @@ import Testing
 
     @Test("each field of a command may reach its limit, but not exceed it", arguments: [0, 1])
     func fields(excess: Int) {
-        let (name, field) = (RoomName(bytes(1024 + excess)), bytes(255 + excess))
+        let name = RoomName(bytes(1024 + excess))
+        let field = bytes(255 + excess)
         let producer = ProducerStamp(id: field[...], epoch: 0, sequence: 0)
         let terms = TableTerms([TableTerms.Condition](repeating: .epoch(1), count: 16 + excess))
-        var (sequenced, batch) = (StreamCommand(.append), StreamCommand(.append))
+        var sequenced = StreamCommand(.append)
+        var batch = StreamCommand(.append)
         sequenced.writerSequence = field
         batch.messages = [ArraySlice<UInt8>](repeating: [], count: 50_000 + excess)
         let commands: [[UInt8]] = [
@@ -35,7 +37,8 @@ import Testing
         let name = String(repeating: "a", count: 1024)
         let isStored = try partition.store(name + name, in: name, CursorDetails())
         try partition.restart()
-        #expect(isStored && RoomPart.fits(room: RoomName(name), head: partition.head(name)))
+        #expect(isStored)
+        #expect(RoomPart.fits(room: RoomName(name), head: partition.head(name)))
         let row = PublishCommand(room, MessageBody(payload: [49], key: bytes(1024)))
         _ = try RestoreCall(decoding: RestoreCall.publish([PublishCommand](repeating: row, count: 256)).encoded())
     }

@@ -99,7 +99,8 @@ extension Partition {
         var model: [String: Range<UInt64>] = ["a": 1..<1, "b": 1..<1, "c": 1..<1]
         for step in 0..<60 {
             let room = ["a", "b", "c"][Int(random.below(3))]
-            var (first, next) = (model[room]!.lowerBound, model[room]!.upperBound)
+            var first = model[room]!.lowerBound
+            var next = model[room]!.upperBound
             let count = UInt64(1 + random.below(90))
             if random.below(5) == 0 {
                 try partition.sweep(bytes: Int(random.below(4000)) + 1)
@@ -107,7 +108,8 @@ extension Partition {
                 try partition.publish(room, (next..<(next + count)).map { "\($0)" })
                 next += count
             } else if random.below(8) == 0 {
-                (first, next) = (next + count, next + count)
+                first = next + count
+                next = next + count
                 try partition.store(room, next..<next)
             } else {
                 // The publishers' clocks differ.
@@ -120,7 +122,8 @@ extension Partition {
                 #expect(try partition.read(name, from: 1).map(\.1) == offsets.map { "\($0)" }, "step \(step)")
             }
             let copy = try PartitionState(partition: PartitionID(3), snapshot: partition.state.encodeSnapshot())
-            #expect(copy.digest == partition.state.digest && copy.retainedBytes == partition.state.retainedBytes)
+            #expect(copy.digest == partition.state.digest)
+            #expect(copy.retainedBytes == partition.state.retainedBytes)
         }
     }
 
@@ -133,7 +136,8 @@ extension Partition {
         _ = try partition.send(part.encoded())
         try partition.restart()
         let state = partition.state
-        #expect(state.lineage(of: part.room) == part.lineage && state.isCursorOfFormerEpoch([1], in: part.room))
+        #expect(state.lineage(of: part.room) == part.lineage)
+        #expect(state.isCursorOfFormerEpoch([1], in: part.room))
         try partition.store("a", epoch: 51, 1..<2)
         #expect(partition.state.lineage(of: part.room).isEmpty)
         #expect(try partition.send(RoomPart(room: RoomName("b"), epoch: 1, first: 1).encoded()) == .limitReached)

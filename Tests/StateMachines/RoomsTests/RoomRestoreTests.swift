@@ -65,8 +65,13 @@ import Testing
             #expect(try RestoreCall(decoding: call.encoded()) == call)
         }
         var answer = RestoreAnswer()
-        (answer.top, answer.retentionCount, answer.retentionBytes, answer.next) = (1, 2, 3, place)
-        (answer.publications, answer.scheduledIDs, answer.outcomes) = (Self.messages("ab"), [[1]], [.tableFull])
+        answer.top = 1
+        answer.retentionCount = 2
+        answer.retentionBytes = 3
+        answer.next = place
+        answer.publications = Self.messages("ab")
+        answer.scheduledIDs = [[1]]
+        answer.outcomes = [.tableFull]
         #expect(try RestoreAnswer(decoding: answer.encoded()) == answer)
     }
 

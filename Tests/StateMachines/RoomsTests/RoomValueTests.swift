@@ -46,7 +46,8 @@ func roundTrip<Value>(
 
     @Test("what replicas could not decode stays out of the log")
     func undecodable() throws {
-        let (long, position) = (RoomName([UInt8](repeating: 97, count: 1025)), Position(epoch: 1, offset: 0))
+        let long = RoomName([UInt8](repeating: 97, count: 1025))
+        let position = Position(epoch: 1, offset: 0)
         let commands: [[UInt8]] = [
             PublishCommand(room: long, body: [1]).encoded(), RoomOperation.clear(room).encoded() + [0], [32, 1, 97],
             RoomPart(room: room, epoch: 0, first: 1).encoded(), RoomPart(room: room, epoch: 1, first: 0).encoded(),
@@ -85,15 +86,19 @@ func roundTrip<Value>(
         func make(since: Timestamp) -> PresenceMember {
             PresenceMember(client: [1], user: [2, 2], info: [3], roomInfo: [4], since: since)
         }
-        let (first, later) = (make(since: 7), make(since: 1 << 60))
+        let first = make(since: 7)
+        let later = make(since: 1 << 60)
         let changed = try PresenceMember(decoding: first.with(data: [5]).bytes)
         let fields = [changed.client, changed.user, changed.info, changed.roomInfo, changed.data]
-        #expect(fields == [[1], [2, 2], [3], [4], [5]] && changed.since == 7 && changed.id == later.id)
+        #expect(fields == [[1], [2, 2], [3], [4], [5]])
+        #expect(changed.since == 7)
+        #expect(changed.id == later.id)
         #expect([changed, later].map(first.isSameVisit) == [true, false])
         #expect([changed, later].map(first.isEquivalent) == [false, true])
         #expect(throws: DecodeError.self) { try PresenceMember(decoding: first.bytes.dropLast()) }
         let query = PresenceQuery(room: room, limit: .max, bytes: .max)
-        #expect(query.limit == PresenceQuery.limitMax && query.bytes == PresenceQuery.bytesMax)
+        #expect(query.limit == PresenceQuery.limitMax)
+        #expect(query.bytes == PresenceQuery.bytesMax)
         let rows = TableQuery(room: room, limit: .max, bytes: .max)
         let figures: [Int] = [query.limit, query.bytes, rows.limit, rows.bytes, first.weight]
         #expect(figures == [1000, 262_144, 1000, 524_288, 117])

@@ -111,10 +111,12 @@ extension Partition {
         try partition.schedule("d", after: 5)
         partition.now += 5
         let before = partition.state.digest
-        #expect(partition.takeReleases().count == 3 && partition.takeReleases().isEmpty)
+        #expect(partition.takeReleases().count == 3)
+        #expect(partition.takeReleases().isEmpty)
         var other = partition
         other.state = try PartitionState(partition: PartitionID(3), snapshot: partition.state.encodeSnapshot())
-        #expect(other.state.digest == before && unused.count < other.state.encodeSnapshot().count)
+        #expect(other.state.digest == before)
+        #expect(unused.count < other.state.encodeSnapshot().count)
         partition.state.forgetReleases()
         try partition.pass(0)
         try other.pass(0)
@@ -142,7 +144,8 @@ extension Partition {
         for id in ["1", "2", "3"] { try partition.schedule(id, after: 1, text: large) }
         #expect(try partition.schedule("4", after: 1, text: large) == .scheduleFull)
         let page = partition.state.scheduled(in: room, after: SchedulePosition(), limit: 9)
-        let (count, hasMore) = (page.messages.count, page.next != nil)
+        let count = page.messages.count
+        let hasMore = page.next != nil
         #expect(count == 1 && hasMore, "a page ends at its size")
         #expect(try partition.schedule("3", after: 2, text: large) == .scheduled(partition.now + 2))
         try partition.perform(.cancel(room, id: Array("1".utf8)))
@@ -160,7 +163,9 @@ extension Partition {
         var place: SchedulePosition? = SchedulePosition()
         while let after = place {
             let page = partition.state.scheduled(in: room, after: after, limit: limit)
-            #expect(page.total == 100 && page.messages.count == min(limit, 100 - listed.count) && listed.count < 100)
+            #expect(page.total == 100)
+            #expect(page.messages.count == min(limit, 100 - listed.count))
+            #expect(listed.count < 100)
             listed += page.messages.map { String(decoding: $0.id, as: UTF8.self) }
             place = page.next
         }
@@ -171,11 +176,13 @@ extension Partition {
     func clear() throws {
         var partition = try make()
         try partition.publish("a", ["1", "2", "3"])
-        let (epoch, before) = (partition.head("a").epoch, partition.state)
+        let epoch = partition.head("a").epoch
+        let before = partition.state
         var sweep = try #require(LogSweep(before, at: partition.now))
         for entry in partition.log where entry.index >= sweep.index { try sweep.consume(entry, before) }
         #expect(try partition.perform(.clear(room)) == .removed(3))
-        #expect(partition.state.retainedBytes == 0 && partition.state.logFloor > partition.state.applied)
+        #expect(partition.state.retainedBytes == 0)
+        #expect(partition.state.logFloor > partition.state.applied)
         try partition.publish("a", ["4"])
         try partition.entry { sweep.write(into: &$0, before) }
         #expect(try partition.texts() == ["4"] && partition.head("a") == RoomHead(epoch: epoch, first: 4, next: 5))
@@ -190,12 +197,15 @@ extension Partition {
             try partition.schedule(id, in: room, after: 0)
         }
         let first = partition.state.takeReleases(at: partition.now, limit: 100) { _, _ in 0 }
-        #expect(first.releases.map(\.command.room.description) == ["a", "other"] && first.units == 4)
+        #expect(first.releases.map(\.command.room.description) == ["a", "other"])
+        #expect(first.units == 4)
         try partition.write(first.releases)
-        #expect(partition.state.blockedCount == 2 && !partition.state.isReleaseDue(at: partition.now))
+        #expect(partition.state.blockedCount == 2)
+        #expect(!partition.state.isReleaseDue(at: partition.now))
         var deposed = partition.state
         deposed.forgetReleases()
-        #expect(deposed.blockedCount == 0 && deposed.scheduledBytes == 520)
+        #expect(deposed.blockedCount == 0)
+        #expect(deposed.scheduledBytes == 520)
         try partition.perform(.clear(room))
         _ = try partition.end(["a"])
         #expect(partition.state.isReleaseDue(at: partition.now))

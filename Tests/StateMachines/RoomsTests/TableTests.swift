@@ -9,7 +9,8 @@ extension Partition {
         -> PublishOutcome?
     {
         var message = MessageBody(payload: Array((value ?? "null").utf8)[...])
-        (message.key, message.isRemoval) = (Array(key.utf8), value == nil)
+        message.key = Array(key.utf8)
+        message.isRemoval = value == nil
         return try send(PublishCommand(RoomName("t"), message, terms).encoded())
     }
 
@@ -22,7 +23,9 @@ extension Partition {
 
     /// "key=value", read in pages.
     fileprivate func rows(limit: Int = 3) throws -> [String] {
-        var (rows, next, state) = ([String](), [UInt8]?([]), state)
+        var rows = [String]()
+        var next = [UInt8]?([])
+        var state = state
         while let after = next {
             let page = state.page(TableQuery(room: RoomName("t"), after: after, limit: limit), at: now)
             for body in try page.publications.map({ try MessageBody(decoding: $0.body) }) {
@@ -42,7 +45,8 @@ extension Partition {
 @Suite struct TableTests {
     @Test("a table has the newest value of each key, in pages and in snapshots", arguments: 0..<UInt64(3))
     func likeDictionary(seed: UInt64) throws {
-        var (partition, random) = (try Partition(), Xoshiro256(seed: seed))
+        var partition = try Partition()
+        var random = Xoshiro256(seed: seed)
         var model: [String: (value: String, deadline: Timestamp)] = [:]
         for step in 1...1500 {
             let key = (random.below(2) == 0 ? "k" : "keys that begin alike ") + "\(random.below(150))"
@@ -73,7 +77,8 @@ extension Partition {
 
     @Test("long entries with changes of a large table, and other publishes between them, are applied in order")
     func largeTable() throws {
-        var (partition, random) = (try Partition(), Xoshiro256(seed: 1))
+        var partition = try Partition()
+        var random = Xoshiro256(seed: 1)
         var model: [String: String] = [:]
         var sequence: UInt64 = 0
         for _ in 0..<120 {
@@ -101,7 +106,8 @@ extension Partition {
             }
         }
         let isEqual = try partition.rows(limit: 100) == model.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }
-        #expect(isEqual && model.count > 4000)
+        #expect(isEqual)
+        #expect(model.count > 4000)
     }
 
     @Test(
@@ -109,7 +115,9 @@ extension Partition {
         arguments: 0..<UInt64(3)
     )
     func writeBuffer(seed: UInt64) throws {
-        var (eager, lazy, random) = (try Partition(), try Partition(), Xoshiro256(seed: seed))
+        var eager = try Partition()
+        var lazy = try Partition()
+        var random = Xoshiro256(seed: seed)
         var refused = 0
         for step in 1...3000 {
             let key = "k\(random.below(60))"
@@ -128,12 +136,14 @@ extension Partition {
             try #require((0...256 << 10).contains(lazy.state.tableBytes - eager.state.tableBytes))
         }
         while lazy.state.hasUnflushedRows { lazy.state.flushSomeRows() }
-        #expect(lazy.state.tableBytes == eager.state.tableBytes && refused > 0)
+        #expect(lazy.state.tableBytes == eager.state.tableBytes)
+        #expect(refused > 0)
     }
 
     @Test("keys of any content and length are sorted bytewise", arguments: 0..<UInt64(3))
     func order(seed: UInt64) {
-        var (table, random) = (KeyedTable(), Xoshiro256(seed: seed))
+        var table = KeyedTable()
+        var random = Xoshiro256(seed: seed)
         var model: [[UInt8]: UInt64] = [:]
         for offset in 1...UInt64(6000) {
             // Zeros look like the padding of a short key, and long keys share a prefix.
@@ -148,7 +158,8 @@ extension Partition {
             guard offset % 1000 == 0 else { continue }
             let expected = model.sorted { $0.key.lexicographicallyPrecedes($1.key) }.map(\.value)
             let isEqual = table.page(after: [], limit: .max, bytes: .max, at: 0).publications.map(\.offset) == expected
-            #expect(isEqual && table.count == model.count)
+            #expect(isEqual)
+            #expect(table.count == model.count)
         }
     }
 
@@ -241,7 +252,8 @@ extension Partition {
             let page = try roundTrip(sent.encode, TablePage.init(from:))
             #expect(page == sent && page.publications.map(\.offset) == offsets && page.next == next, "\(query)")
         }
-        #expect(table.deadline(of: [1]) == nil && table.deadline(of: [2]) == 10)
+        #expect(table.deadline(of: [1]) == nil)
+        #expect(table.deadline(of: [2]) == 10)
     }
 
     @Test("large rows replace earlier ones, and a cleared key counts as new at the limit")
@@ -251,7 +263,8 @@ extension Partition {
             try partition.set(key, String(repeating: "1", count: size))
         }
         let sizes = try partition.rows().map(\.utf8.count)
-        #expect(sizes == [100_002, 100_002, 300_002] && partition.state.tableBytes == 500_009)
+        #expect(sizes == [100_002, 100_002, 300_002])
+        #expect(partition.state.tableBytes == 500_009)
         _ = try partition.send(RoomOperation.clearTable(RoomName("t")).encoded())
         let epoch = partition.head("t").epoch
         try partition.set("x", "1", TableTerms([.epoch(epoch)]))
@@ -276,6 +289,7 @@ extension Partition {
         let block = String(repeating: "1", count: 5000)
         for key in ["a", "b", "c"] { try partition.set(key, block, TableTerms(timeToLive: 1)) }
         let removals = partition.state.expiredKeys(at: partition.now + 1, limit: 2).count
-        #expect(removals == 2 && partition.state.nextKeyExpiry == 0)
+        #expect(removals == 2)
+        #expect(partition.state.nextKeyExpiry == 0)
     }
 }

@@ -55,7 +55,8 @@ import Testing
                 leaders: []
             )
             var header = BackupHeader(id: 1, since: row == 0 ? nil : 1, program: "", cut: cut)
-            (header.sinceTime, header.completeUntil) = (row == 0 ? nil : chain[row - 1].time, backup.completeUntil)
+            header.sinceTime = row == 0 ? nil : chain[row - 1].time
+            header.completeUntil = backup.completeUntil
             coverage.add(BackupSpan(header, backup.partitions))
         }
         return coverage

@@ -39,7 +39,8 @@ import Testing
     @Test("backups of another cluster, without a cluster id, or from further on in the log are never deleted")
     func foreign() {
         var rows = Self.rows(5)
-        (rows[0].header.clusterID, rows[1].header.clusterID) = (nil, "other")
+        rows[0].header.clusterID = nil
+        rows[1].header.clusterID = "other"
         rows[2].header.cut.groups[0].index = 99
         #expect(Self.kept(rows, BackupRetention(newest: 1, days: 0)) == [1, 2, 3, 5])
     }

@@ -266,7 +266,8 @@ struct DamageTests {
     func replacedBlock() throws {
         let disk = SimulatedDisk()
         var settings = smallSettings()
-        (settings.walFileSize, settings.flushStepBytes) = (256 << 10, 1 << 20)
+        settings.walFileSize = 256 << 10
+        settings.flushStepBytes = 1 << 20
         let (store, _) = try openStore(disk, settings: settings)
         func append(_ indices: ClosedRange<LogIndex>, term: Term) throws {
             let state = HardState(term: term, vote: NodeID(1), commit: 1)

@@ -30,7 +30,8 @@ struct EarlySealTests {
     func flushes() async throws {
         let directory = try TemporaryDirectory()
         var settings = LogSettings()
-        (settings.walFileSize, settings.walMemoryTarget) = (1 << 20, 32 << 10)
+        settings.walFileSize = 1 << 20
+        settings.walMemoryTarget = 32 << 10
         let (store, _) = try LogStore.open(disk: PosixDisk(), directory: directory.path, settings: settings, seed: 1)
         let flush = Countdown(1)
         let writer = LogWriter(

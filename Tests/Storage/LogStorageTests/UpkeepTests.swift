@@ -15,7 +15,8 @@ struct UpkeepTests {
     /// Entries 1 to 12 in three segments, and snapshots at 4 and 8.
     private func sample() throws -> Store {
         var settings = smallSettings()
-        (settings.mergeFanIn, settings.cleanAfter) = (8, .milliseconds(1))
+        settings.mergeFanIn = 8
+        settings.cleanAfter = .milliseconds(1)
         let (store, _) = try openStore(disk, settings: settings)
         for last: LogIndex in [4, 8, 12] {
             try store.append([LogItem(group: group(1), entries: sampleEntries(group(1), (last - 3)...last))])
@@ -207,7 +208,8 @@ struct UpkeepTests {
         let counts: [UInt64] = [figures.items, figures.entries, figures.plainBytes, figures.storedBytes]
         #expect(counts == [3, 5, 40, 40])
         #expect(store.progress.written == 3 && store.progress.durable == 1)
-        (figures.segmentPlainBytes, figures.segmentStoredBytes) = (60, 10)
+        figures.segmentPlainBytes = 60
+        figures.segmentStoredBytes = 10
         #expect(figures.compressionRatio == 2)
         #expect(LogStatistics().compressionRatio == 1)
         try store.close()
@@ -218,7 +220,8 @@ struct UpkeepTests {
     @Test("a write-ahead file is full at its limit of plain bytes, and the next one counts from zero")
     func plainLimit() throws {
         var settings = smallSettings()
-        (settings.walPlainBytes, settings.walMemoryTarget) = (55, 1000)
+        settings.walPlainBytes = 55
+        settings.walMemoryTarget = 1000
         let (store, _) = try openStore(disk, settings: settings)
         for (next, isFull) in [(item(1...10), true), (item(11...11), false)] {
             try store.append([next])
@@ -230,7 +233,8 @@ struct UpkeepTests {
     @Test("a flush step ends at its limit of files or bytes", arguments: [(2, 1), (64, 1008)])
     func flushLimits(files: Int, bytes: Int) throws {
         var settings = smallSettings()
-        (settings.flushStepFiles, settings.spareFiles) = (files, 0)
+        settings.flushStepFiles = files
+        settings.spareFiles = 0
         let (store, _) = try openStore(disk, settings: settings)
         for number in UInt32(1)...3 { try store.append([item(1...1, in: number, bytes: bytes)]) }
         try store.beginFile()

@@ -47,7 +47,8 @@ package struct BackupSample: Sendable {
         for (group, data) in [(GroupID.control, founding.encoded()), (GroupID(rawValue: 1), raw ?? batch.bytes)] {
             var builder = SegmentBuilder(group: group, incarnation: 0, sequence: 1, first: first, previousTerm: 0)
             for index in first...id { builder.append(Entry(term: 1, index: index, data: data)) }
-            let (bytes, name) = (builder.finish().bytes, DataDirectory.segmentName(1, first, id))
+            let bytes = builder.finish().bytes
+            let name = DataDirectory.segmentName(1, first, id)
             let file = LogFile(kind: .segment, name: name, bytes: bytes.count, first: first, last: id)
             var content = GroupContent(cut: GroupCut(group: group, index: id, term: 1), incarnation: 0, files: [file])
             content.after = since.map { GroupCut(group: group, index: $0, term: 1) }
@@ -94,9 +95,13 @@ package struct BackupSample: Sendable {
         throws
         -> (restore: NodeRestore, report: NodeRestore.Report)
     {
-        var (configuration, node) = (ClusterConfiguration(), ClusterConfiguration.Node())
-        (configuration.cluster.partitions, configuration.keys.partitions, configuration.log.walFileSize) = (1, 0, 4096)
-        (node.id, node.dataDirectory) = ("new", directory.path + "/data")
+        var configuration = ClusterConfiguration()
+        var node = ClusterConfiguration.Node()
+        configuration.cluster.partitions = 1
+        configuration.keys.partitions = 0
+        configuration.log.walFileSize = 4096
+        node.id = "new"
+        node.dataDirectory = directory.path + "/data"
         try PosixDisk().makeDirectory(node.dataDirectory)
         let restore = try NodeRestore(configuration: configuration, until: until) {
             try FounderDirectory(configuration, node: node)

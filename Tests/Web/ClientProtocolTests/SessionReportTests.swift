@@ -30,8 +30,11 @@ import Testing
         report.list(
             ids.map { id in
                 var record = ConnectionRecord()
-                (record.client, record.dialect, record.transport) = (ascii(id), "json", "sse")
-                (record.lag, record.roundTrip) = (Int(record.client[0]), 0)
+                record.client = ascii(id)
+                record.dialect = "json"
+                record.transport = "sse"
+                record.lag = Int(record.client[0])
+                record.roundTrip = 0
                 return record
             }
         )
@@ -41,10 +44,17 @@ import Testing
     @Test("every figure is summed, and reported under its own name")
     func figures() throws {
         var (part, node) = (SessionReport(), NodeRecord())
-        (part.deliveries.delivered, part.deliveries.acknowledged) = (1, 2)
-        (part.deliveries.repeated, part.deliveries.givenUp, part.matched) = (3, 4, 5)
+        part.deliveries.delivered = 1
+        part.deliveries.acknowledged = 2
+        part.deliveries.repeated = 3
+        part.deliveries.givenUp = 4
+        part.matched = 5
         part.count(6, in: ascii("a"))
-        (node.clients, node.users, node.rooms, node.subscriptions, node.secondsUp) = (1, 2, 3, 4, 5)
+        node.clients = 1
+        node.users = 2
+        node.rooms = 3
+        node.subscriptions = 4
+        node.secondsUp = 5
         part.nodes = [node]
         let total = try sum([part, part], .report, #"{"channel":"a"}"#)
         let answers: [ServerMethod: String] = [
@@ -84,7 +94,11 @@ import Testing
     @Test("each field of a connection is reported under its own name")
     func connection() throws {
         var (part, record) = (SessionReport(), ConnectionRecord())
-        (record.node, record.shard, record.since, record.lastHeard, record.lag) = ("n", 1, 2, 3, 4)
+        record.node = "n"
+        record.shard = 1
+        record.since = 2
+        record.lastHeard = 3
+        record.lag = 4
         (record.roundTrip, record.roles, record.info) = (5, ["a", "b"], ascii("6"))
         part.list([record])
         let text = json(.connections, try sum([part], .connections, "{}"))
@@ -95,7 +109,9 @@ import Testing
     @Test("every part of a connection counts towards the size limit, which may be reached", arguments: [0, 1])
     func exactSize(excess: Int) {
         var (report, record) = (SessionReport(), ConnectionRecord())
-        (record.user, record.rooms, record.roles) = ([1], [[1]], ["a"])
+        record.user = [1]
+        record.rooms = [[1]]
+        record.roles = ["a"]
         let size: Int = (4 << 20) + excess
         record.info = [UInt8](repeating: 1, count: size - 212)
         report.list([record])

@@ -46,7 +46,8 @@ struct AccessTests {
     func users() {
         func identity(_ user: String, _ roles: String...) -> Identity {
             var claims = TokenClaims()
-            (claims.user, claims.roles) = (Array(user.utf8), roles)
+            claims.user = Array(user.utf8)
+            claims.roles = roles
             return Identity(claims)
         }
         func rules(_ roles: [String], anonymous: Bool = false) -> AccessRules {

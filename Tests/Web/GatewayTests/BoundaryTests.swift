@@ -19,7 +19,8 @@ struct BoundaryTests {
 
     private func identity(_ user: String, rooms: [String] = []) -> Identity {
         var claims = TokenClaims()
-        (claims.user, claims.rooms) = (Array(user.utf8), rooms.map { RoomName($0) })
+        claims.user = Array(user.utf8)
+        claims.rooms = rooms.map { RoomName($0) }
         return Identity(claims)
     }
 

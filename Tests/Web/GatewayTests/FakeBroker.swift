@@ -372,7 +372,8 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
             priority: priorities[room.description] ?? .normal,
             edits: room.description.hasPrefix("edit:") ? EditRules() : nil
         )
-        (policy.retentionCount, policy.retentionMilliseconds) = (retention.count, retention.milliseconds)
+        policy.retentionCount = retention.count
+        policy.retentionMilliseconds = retention.milliseconds
         return policy
     }
 }

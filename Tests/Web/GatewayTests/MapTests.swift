@@ -19,9 +19,11 @@ struct MapTests {
             var hall = GatewayNamespace(prefix: Array("hall".utf8))
             table.table = TableRules(timeToLive: 5000, keysMax: 9, coalesces: true)
             cursors.table = TableRules(clientKey: .client)
-            (hall.presence, hall.reportsMembers) = (PresenceRules(answers: true, dataBytes: 8), true)
+            hall.presence = PresenceRules(answers: true, dataBytes: 8)
+            hall.reportsMembers = true
             configuration.namespaces = [table, cursors, hall]
-            (configuration.broadcastRoom, configuration.lifecycleRoom) = (givenRoom, RoomName("life"))
+            configuration.broadcastRoom = givenRoom
+            configuration.lifecycleRoom = RoomName("life")
             configuration.ownRooms = [RoomName("life")]
             configuration.deadLetterRooms = [RoomName("$webhook:a")]
         }
@@ -193,7 +195,9 @@ struct MapTests {
         let isShared = first.withUnsafeBytes { one in second.withUnsafeBytes { one.baseAddress == $0.baseAddress } }
         var result = ClientProtocol.SubscribeResult()
         let rows = page.publications.map { EncodedPublication.outgoing($0, isStored: true, id: []) }
-        (result.epoch, result.offset, result.map) = (7, 9, MapResult(.keys, .state, state: rows))
+        result.epoch = 7
+        result.offset = 9
+        result.map = MapResult(.keys, .state, state: rows)
         var (shared, own): ([UInt8], [UInt8]) = ([], [])
         ReplyEncoder.appendSubscribe(id: 300, encoded: second, as: format, to: &shared)
         ReplyEncoder.appendSubscribe(id: 300, result, as: format, to: &own)

@@ -94,7 +94,8 @@ struct PresenceTests {
             #expect(
                 ask(bob, method, "$plan").contains(#""code":103"#) && ask(bob, method, "#ann").contains(#""code":103"#)
             )
-            #expect(!ask(bob, method, "#bob").contains("error") && !ask(porter, method, "$plan").contains("error"))
+            #expect(!ask(bob, method, "#bob").contains("error"))
+            #expect(!ask(porter, method, "$plan").contains("error"))
             #expect(try post(node, method, #"{"channel":"$plan"}"#).hasPrefix("403 "))
         }
         #expect(ask(porter, "subscribe", "$plan").contains(#""code":103"#))
@@ -114,7 +115,8 @@ struct PresenceTests {
         }
         ask(ann, "subscribe", "$plan", #","token":"ann-plan""#)
         ask(ann, "subscribe", "$desk", #","token":"ann-desk""#)
-        #expect(!isDenied("$desk") && isDenied("$plan"))
+        #expect(!isDenied("$desk"))
+        #expect(isDenied("$plan"))
         ann.say(#"{"id":3,"unsubscribe":{"channel":"$desk"}}"#)
         #expect(isDenied("$desk"))
         await node.stop()
@@ -288,7 +290,9 @@ struct PresenceTests {
                 return true
             }
         }
-        #expect(outcomes == [false, true] && frames == 16 && pushes.isEmpty)
+        #expect(outcomes == [false, true])
+        #expect(frames == 16)
+        #expect(pushes.isEmpty)
         for number in 0...4096 { pushes.enqueue(pushes.keep([[1]]), of: RoomName("\(number % 2)"), to: busy) }
         let goesOn = pushes.flush(busy) { _ in false }
         #expect(!goesOn)

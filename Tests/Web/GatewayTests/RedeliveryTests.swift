@@ -41,7 +41,8 @@ struct RedeliveryTests {
             namespace.redelivery = RedeliveryTests.rules
             namespace.redelivery?.timeout = .milliseconds(60)
             namespace.redelivery?.attempts = attempts
-            (configuration.namespaces, configuration.broadcastRoom) = ([namespace], "")
+            configuration.namespaces = [namespace]
+            configuration.broadcastRoom = ""
         }
         for text in ["1", "2"] { await node.publish(room, text) }
         let client = try RawClient(port: node.port)
@@ -98,7 +99,8 @@ struct RedeliveryTests {
             var namespace = GatewayNamespace()
             namespace.redelivery = RedeliveryTests.rules
             namespace.redelivery?.timeout = .seconds(3600)
-            (configuration.namespaces, configuration.broadcastRoom) = ([namespace], "")
+            configuration.namespaces = [namespace]
+            configuration.broadcastRoom = ""
         }
         await node.onLoop { broker, _ in broker.publishTimestampShift = 5000 }
         for text in ["1", "2", "3"] { await node.publish("jobs", text, timeToLive: 1) }

@@ -12,7 +12,8 @@ struct ServerCallTests {
     private func start() async throws -> TestNode {
         try await TestNode.start { configuration in
             var closed = GatewayNamespace(prefix: Array("closed:".utf8))
-            (closed.anonymousSubscribe, closed.anonymousPublish) = (false, false)
+            closed.anonymousSubscribe = false
+            closed.anonymousPublish = false
             configuration.namespaces = [closed]
             configuration.historyPage = 2
         }

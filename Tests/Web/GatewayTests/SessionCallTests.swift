@@ -48,12 +48,14 @@ struct SessionCallTests {
     private func start(key: String = "k", quota: FullNewsQuota? = nil) async throws -> TestNode {
         let node = try await TestNode.start { configuration in
             var closed = GatewayNamespace(prefix: Array("closed:".utf8))
-            (closed.anonymousSubscribe, closed.anonymousPublish) = (false, false)
+            closed.anonymousSubscribe = false
+            closed.anonymousPublish = false
             var readable = GatewayNamespace(prefix: Array("news:".utf8))
             readable.anonymousPublish = false
             configuration.namespaces = [closed, readable]
             configuration.clusterQuota = quota
-            (configuration.apiKey, configuration.broadcastRoom) = (Array(key.utf8), "")
+            configuration.apiKey = Array(key.utf8)
+            configuration.broadcastRoom = ""
         }
         await node.onLoop { _, shard in shard.edge.finder = OwnEdge(shard) }
         return node

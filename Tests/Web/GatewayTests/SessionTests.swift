@@ -525,14 +525,17 @@ import WebSocket
         var tokens = NamedTokens()
         tokens.add("ann", user: "ann", end: SessionTests.start + tokenSeconds)
         return Node {
-            ($0.tokens, $0.pingInterval, $0.idleTimeout) = (tokens, .seconds(86_400), .zero)
+            $0.tokens = tokens
+            $0.pingInterval = .seconds(86_400)
+            $0.idleTimeout = .zero
             change(&$0)
         }
     }
 
     private func consent(seconds: Timestamp, isExpired: Bool = false) -> HookBackends.Answer {
         var result = HookResult()
-        (result.end, result.isExpired) = ((SessionTests.start + seconds) * 1000, isExpired)
+        result.end = (SessionTests.start + seconds) * 1000
+        result.isExpired = isExpired
         return .success(result)
     }
 

@@ -21,14 +21,17 @@ struct TenantTests {
         tokens.add("postdated", user: "ann", issued: TenantTests.future)
         func namespace(_ prefix: String, _ roles: [String] = [], isOpen: Bool = false) -> GatewayNamespace {
             var namespace = GatewayNamespace(prefix: Array(prefix.utf8))
-            (namespace.subscribeRoles, namespace.publishRoles) = (roles, roles)
-            (namespace.anonymousSubscribe, namespace.anonymousPublish) = (isOpen, isOpen)
+            namespace.subscribeRoles = roles
+            namespace.publishRoles = roles
+            namespace.anonymousSubscribe = isOpen
+            namespace.anonymousPublish = isOpen
             return namespace
         }
         var jobs = namespace("jobs:", isOpen: true)
         jobs.sharedCursorRoles = ["worker"]
         return try await TestNode.start {
-            ($0.tokens, $0.deniesByDefault) = (tokens, denies)
+            $0.tokens = tokens
+            $0.deniesByDefault = denies
             $0.namespaces = [
                 namespace(""), namespace("acme:", ["acme"]), namespace("acme:board"), namespace("all:", ["*"]),
                 namespace("open:", isOpen: true), jobs,

@@ -264,7 +264,8 @@ package final class Mesh: @unchecked Sendable {
 
     /// Changes the secrets for new links. Must be called on the shard's loop.
     package func use(secret: [UInt8], secondary: [UInt8]) {
-        (identity.secret, identity.secondarySecret) = (secret, secondary)
+        identity.secret = secret
+        identity.secondarySecret = secondary
     }
 
     private func resetSilent(_ bound: Interval) {

@@ -70,7 +70,8 @@ final class SharedSocket: @unchecked Sendable {
             // After an error, the link's own attempt finds out what is wrong.
             let sent = max(0, Glibc.send(descriptor, bytes, bytes.count, Int32(MSG_DONTWAIT) | Int32(MSG_NOSIGNAL)))
             guard sent < bytes.count else { return (true, false) }
-            (state.isLent, state.usage.unsent) = (false, Array(bytes[sent...]))
+            state.isLent = false
+            state.usage.unsent = Array(bytes[sent...])
             return (true, true)
         }
         if isFull { onFull() }

@@ -83,7 +83,8 @@ private final class TunnelEnd: ByteStreamHandler {
     func join(_ second: ByteStream) -> TunnelEnd? {
         guard isOpen else { return nil }
         let end = TunnelEnd(second)
-        (other, end.other) = (second, stream)
+        other = second
+        end.other = stream
         stream.resumeReading()
         return end
     }

@@ -63,7 +63,9 @@ package final class RegionLinks: @unchecked Sendable {
     package func start(host: String, port: Int, receive: @escaping Receiver) async throws -> Int {
         self.receive = receive
         var listening = ListenerSettings(host: host, port: port)
-        (listening.mode, listening.backlog, listening.stream) = (.single, 256, RegionLinks.streamSettings)
+        listening.mode = .single
+        listening.backlog = 256
+        listening.stream = RegionLinks.streamSettings
         let listener = try await Listener.open(listening, on: [shard]) { _, stream in
             self.open(stream, .acceptor, address: stream.peerAddress)
         }

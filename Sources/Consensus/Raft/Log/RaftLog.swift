@@ -242,7 +242,8 @@ package struct RaftLog: Sendable {
 
     /// Whether at least `bytes` of entries are in memory and ready to be applied.
     func hasUnapplied(bytes: Int) -> Bool {
-        var (left, index) = (bytes, max(applying + 1, memoryFirst))
+        var left = bytes
+        var index = max(applying + 1, memoryFirst)
         while left > 0, index <= appliableEnd {
             left -= memory[Int(index - memoryFirst)].footprint
             index += 1

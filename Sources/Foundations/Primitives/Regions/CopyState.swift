@@ -93,7 +93,8 @@ package struct CopyState: Equatable, Sendable {
             map.add(source: position.index, local: index)
         }
         // A recovery from the loss of a majority writes to sealed partitions, too.
-        (sealedFor, drainedFor) = (0, 0)
+        sealedFor = 0
+        drainedFor = 0
         return .apply
     }
 
@@ -102,18 +103,24 @@ package struct CopyState: Equatable, Sendable {
         case .nothing: break
         case .seal(let revision, let generation, let isHandOver):
             if mode == .active { mode = .sealed }
-            (self.revision, self.generation) = (revision, generation)
+            self.revision = revision
+            self.generation = generation
             if isHandOver { sealedFor = revision }
         case .activate(let revision, let generation, let seed):
             let isPromotion = generation != self.generation
             abandonLoad(at: index)
-            (mode, self.revision, self.generation) = (.active, revision, generation)
-            (sealedFor, isTailSaved) = (0, false)
+            mode = .active
+            self.revision = revision
+            self.generation = generation
+            sealedFor = 0
+            isTailSaved = false
             if isPromotion { (promotedAt, promotedIn) = (index, generation) }
             if seed != 0 { (drainedFor, map, resetAt, renewedSeed, isInDoubt) = (0, IndexMap(), index, seed, false) }
             if isPromotion || seed != 0 { return .changePrimary(epochSeed: seed) }
         case .keepTail: keptTail = tailStart
-        case .tailSaved: (isTailSaved, keptTail) = (true, nil)
+        case .tailSaved:
+            isTailSaved = true
+            keptTail = nil
         case .skip(let next): if load == nil { position = next } else { load?.position = next }
         case .beginLoad(let start):
             abandonLoad(at: index)
@@ -122,7 +129,8 @@ package struct CopyState: Equatable, Sendable {
         case .endLoad:
             guard let loaded = load.take() else { throw .malformed("end of a snapshot") }
             follow(from: loaded.position, loaded.map)
-            (abandoned, resetAt) = ([], index)
+            abandoned = []
+            resetAt = index
             var snapshot: [UInt8] = []
             snapshot.reserveCapacity(loaded.chunks.reduce(0) { $0 + $1.count })
             for chunk in loaded.chunks { snapshot += chunk }
@@ -138,8 +146,12 @@ package struct CopyState: Equatable, Sendable {
     }
 
     private mutating func follow(from position: SourcePosition, _ map: IndexMap) {
-        (mode, self.position, self.map) = (.following, position, map)
-        (sealedFor, drainedFor, keptTail) = (0, 0, nil)
+        mode = .following
+        self.position = position
+        self.map = map
+        sealedFor = 0
+        drainedFor = 0
+        keptTail = nil
     }
 
     private mutating func abandonLoad(at index: LogIndex) {
@@ -148,7 +160,8 @@ package struct CopyState: Equatable, Sendable {
 
     /// Takes over what a snapshot's source knew about its last forced promotion.
     package mutating func inheritSeeds(of source: CopyState) {
-        (formerSeed, renewedSeed) = (source.formerSeed, source.renewedSeed)
+        formerSeed = source.formerSeed
+        renewedSeed = source.renewedSeed
     }
 
     /// Forgets the log below `floor`. A promoted partition keeps its map for the former primary.
@@ -195,7 +208,8 @@ package struct CopyState: Equatable, Sendable {
         (formerSeed, renewedSeed) = try (reader.readVarint(), reader.readVarint())
         resetAt = try reader.readVarint()
         let flags = try reader.readVarint()
-        (isTailSaved, isInDoubt) = (flags & 1 != 0, flags & 2 != 0)
+        isTailSaved = flags & 1 != 0
+        isInDoubt = flags & 2 != 0
         if flags & 4 != 0 { keptTail = try Promotion(index: reader.readVarint(), generation: reader.readVarint()) }
         position = try SourcePosition(from: &reader)
         map = try IndexMap(from: &reader)

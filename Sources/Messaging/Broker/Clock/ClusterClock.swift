@@ -102,7 +102,8 @@ struct ClusterClock {
     }
 
     private mutating func follow(_ chosen: Int64, rival: Int64? = nil) {
-        (lead, self.rival) = (chosen, rival)
+        lead = chosen
+        self.rival = rival
         leadError = chosen == own ? 0 : peers.first { $0.lead == chosen }?.error ?? 0
     }
 

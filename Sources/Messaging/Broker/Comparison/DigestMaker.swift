@@ -95,7 +95,8 @@ final class DigestMaker {
             let job = jobs.first(where: { $0.next <= $0.digest.index && $0.replica.raft.stableIndex >= $0.digest.index }
             )
         else { return }
-        let (group, index) = (job.replica.group, job.digest.index)
+        let group = job.replica.group
+        let index = job.digest.index
         isReading = true
         context.read(job.replica, from: job.next, upTo: index, maxBytes: DigestMaker.readBytes) { entries in
             self.isReading = false

@@ -120,7 +120,8 @@ final class FoldKeeper {
         }
         guard var replay = current.take() else { return }
         replaying = .reading
-        let (room, from) = (replay.room, replay.next)
+        let room = replay.room
+        let from = replay.next
         read(room, from: from) { [self] page in
             replaying = .idle
             // An erasure may have been applied during the read.

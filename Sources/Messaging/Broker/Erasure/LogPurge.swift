@@ -98,7 +98,8 @@ final class LogPurge {
     /// A leader's snapshot has come with a log of its own.
     func logWasReplaced() {
         forgetErasures()
-        (wantedReset, reachedReset) = (0, 0)
+        wantedReset = 0
+        reachedReset = 0
     }
 
     private func forgetErasures() {
@@ -132,7 +133,8 @@ final class LogPurge {
 
     private func prepare(_ goal: Goal, since: Instant) {
         assert(goal.floor <= goal.index + 1, "the snapshot covers every entry that is purged")
-        let (replica, context) = (owner.replica, owner.context)
+        let replica = owner.replica
+        let context = owner.context
         state = .preparing(goal, since: since)
         guard replica.saver.lastIndex >= goal.index else { return replica.saver.save() }
         if replica.raft.firstIndex < goal.floor {
@@ -176,7 +178,8 @@ final class LogPurge {
         let published: UInt64 = keyOwner.withState { $0.keyspace.messages.lastNumber }
         let forwarded: UInt64 = (waiting ?? published + 1) - 1
         let bytes: Int = keyOwner.withState { $0.keyspace.keyBytes }
-        let (delay, cleanup) = (context.settings.erasureDelay, context.settings.cleanup)
+        let delay = context.settings.erasureDelay
+        let cleanup = context.settings.cleanup
         let begins: Bool? = keys?.schedule.begins(
             forwarded: forwarded,
             keyBytes: bytes,

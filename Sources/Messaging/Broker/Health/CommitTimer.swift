@@ -12,7 +12,8 @@ struct CommitTimer {
     /// Returns the measurement that this entry completes, if any.
     mutating func applied(upTo entry: Entry, at now: Instant) -> Interval? {
         guard let (index, term, since) = pending, entry.term == term, entry.index >= index else { return nil }
-        (latest, pending) = (now - since, nil)
+        latest = now - since
+        pending = nil
         return latest
     }
 }

@@ -135,7 +135,8 @@ final class KeyMirror {
     /// Nil if the read has failed.
     private static func elements(of result: Result<KeyOutcome, RequestError>) -> [RESPValue]? {
         guard case .success(.replied(let bytes)) = result else { return nil }
-        var (parser, position) = (RESPReplyParser(), 0)
+        var parser = RESPReplyParser()
+        var position = 0
         return bytes.withUnsafeBytes { try? parser.next($0, from: &position) }?.elements
     }
 

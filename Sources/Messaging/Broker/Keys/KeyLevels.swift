@@ -37,7 +37,9 @@ struct KeyLevels {
 
     /// Writes the agreed level to the log, unless it is there or on its way.
     func raise() {
-        let (level, term, raised) = (agreed, owner.replica.raft.term, owner.levelState.raised)
+        let level = agreed
+        let term = owner.replica.raft.term
+        let raised = owner.levelState.raised
         guard level > applied, raised?.term != term || raised?.level != level else { return }
         owner.levelState.raised = (term, level)
         let addSettings = changedSettings(at: level)
@@ -59,7 +61,8 @@ struct KeyLevels {
     /// Returns a function that writes the agreed settings which differ from those in the log, or nil if none does. A
     /// setting that some replicas may not know at this level has to wait until `raise`.
     func changedSettings(at level: UInt16) -> ((inout KeyEntryWriter) -> Void)? {
-        let (limit, categories) = (context.shared.keyMemory, context.shared.keyCategories.limited(to: level))
+        let limit = context.shared.keyMemory
+        let categories = context.shared.keyCategories.limited(to: level)
         let isNewLimit = limit != owner.state.memoryLimit && limit.policy.level <= level
         let areNewCategories = level >= FeatureLevel.keyCategories && categories != owner.state.keyspace.categories
         guard isNewLimit || areNewCategories else { return nil }

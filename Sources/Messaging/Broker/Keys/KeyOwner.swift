@@ -113,7 +113,8 @@ final class KeyOwner: Owner {
     override func finishWrites() -> Bool {
         guard super.finishWrites(), ahead?.unwritten.isEmpty ?? true, !slow.isBusy else { return false }
         for stream in levels.takeEarly() { streams.interrupt(stream.relay) }
-        (answers, invalidator) = (.committed, nil)
+        answers = .committed
+        invalidator = nil
         state.gathersChanges = !trackers.isEmpty
         return true
     }
@@ -136,7 +137,8 @@ final class KeyOwner: Owner {
         let waiting = exchange(&readState, with: KeyReads.State()).all + slow.endOwnership()
         _ = levels.takeEarly()
         publisher.dropAll()
-        (invalidator, forwarder) = (nil, nil)
+        invalidator = nil
+        forwarder = nil
         // A relay repeats its request by itself. A hub's read is only known here, so it is passed on.
         for read in waiting { if case .hub = read.requester { reads.refuse(read) } }
     }

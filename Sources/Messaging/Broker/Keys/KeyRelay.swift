@@ -97,7 +97,8 @@ final class KeyRelay: Relay {
         super.primaryChanged()
         replicaReads?.ownerChanged()
         for ticket in waits.keys.sorted() { end(ticket, nil) }
-        (served, cancelled) = ([], [])
+        served = []
+        cancelled = []
         sayHello()
     }
 

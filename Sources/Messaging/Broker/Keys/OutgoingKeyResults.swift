@@ -38,7 +38,8 @@ struct OutgoingKeyResults {
     private mutating func makeSpace(for size: Int) {
         if bytes > 0, bytes + size > 1 << 20 {
             bytes = 0
-            (firstOpenResults, firstOpenServed) = (results.count, served.count)
+            firstOpenResults = results.count
+            firstOpenServed = served.count
         }
         bytes += size + 32
     }

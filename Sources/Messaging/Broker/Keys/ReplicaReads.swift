@@ -150,7 +150,8 @@ final class ReplicaReads {
 
     /// Another owner's log may have other indices, after a recovery or a promotion.
     func ownerChanged() {
-        (currentAt, shown) = (nil, 0)
+        currentAt = nil
+        shown = 0
         forward(exchange(&rounds, with: []).flatMap(\.reads) + exchange(&unasked, with: []))
     }
 

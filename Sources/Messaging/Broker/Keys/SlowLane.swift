@@ -94,7 +94,9 @@ struct SlowLane {
     /// The ownership has ended. Returns the reads that get no answer.
     mutating func endOwnership() -> [KeyOwner.Read] {
         var open = Array(reads)
-        (reads, proposed, estimate) = ([], (0, false), (nil, 0))
+        reads = []
+        proposed = (0, false)
+        estimate = (nil, 0)
         guard case .running(let command) = state else { return open }
         if case .committed = command.work { return open }
         if case .read(let read, _) = command.work { open.append(read) }

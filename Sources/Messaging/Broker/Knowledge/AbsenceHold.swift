@@ -90,7 +90,8 @@ final class AbsenceHold {
     }
 
     private func release() {
-        (heldSince, bytes) = (nil, 0)
+        heldSince = nil
+        bytes = 0
         awakeUntil = context.now + context.settings.degradedAfter
         if isInTouch { inTouchUntil = awakeUntil }
         updateHub()

@@ -183,6 +183,8 @@ struct LifecycleFeed {
 
     private mutating func loseLease() {
         queue.prepend(contentsOf: stored.values.sorted { $0.serial < $1.serial }.map(\.visit))
-        (lease, stored, members) = (nil, [:], [:])
+        lease = nil
+        stored = [:]
+        members = [:]
     }
 }

@@ -23,7 +23,8 @@ package struct ClusterID: Hashable, Sendable, CustomStringConvertible {
                 second = SplitMix64.mix(second &+ node.rawValue ^ UInt64(row) << 32)
             }
         }
-        (high, low) = (first, second)
+        high = first
+        low = second
     }
 
     /// Reads the format of `description`, with or without hyphens. Returns nil for any other text.

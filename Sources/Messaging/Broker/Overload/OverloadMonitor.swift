@@ -64,13 +64,15 @@ final class OverloadMonitor {
     private func isWorking(_ node: NodeID) -> Bool { context.peers[node].map { $0.isUp && !$0.isSuspected } ?? true }
 
     private var logDelay: Interval {
-        var (count, longest) = (0, Interval.zero)
+        var count = 0
+        var longest = Interval.zero
         for relay in context.relays.all where !relay.isStreamEmpty && relay is RoomRelay {
             guard let owner = relay.owner, isWorking(owner), let queue = relay.movingQueue else { continue }
             count += queue.count
             longest = max(longest, queue.age)
         }
-        let (shards, inFlight) = (context.settings.shards, context.hub.inFlight.total.commands)
+        let shards = context.settings.shards
+        let inFlight = context.hub.inFlight.total.commands
         return OverloadMonitor.isLong(queue: count, shards: shards, inFlight: inFlight) ? longest : .zero
     }
 

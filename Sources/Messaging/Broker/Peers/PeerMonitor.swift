@@ -106,7 +106,8 @@ final class PeerMonitor {
     /// Only shard 0 sends and receives keepalives.
     func sendKeepaliveIfDue(beforePausing pause: Interval) {
         guard context.settings.shard == 0 else { return }
-        let (now, interval) = (context.now, context.settings.keepalive)
+        let now = context.now
+        let interval = context.settings.keepalive
         let half = Interval(nanoseconds: interval.nanoseconds / 2)
         let early = min(half, Interval(nanoseconds: pause.nanoseconds / 2))
         guard nextKeepalive <= now + early || now + pause - lastKeepalive > longestGap else { return }

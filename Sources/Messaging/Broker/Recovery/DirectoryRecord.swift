@@ -69,7 +69,8 @@ extension DirectoryRecord {
             record.founded = founded
             record.membersVersion = membersVersion
             let flags = try reader.readByte()
-            (record.isClean, record.isUnconfirmed) = (flags & 1 != 0, flags & 2 != 0)
+            record.isClean = flags & 1 != 0
+            record.isUnconfirmed = flags & 2 != 0
             record.doubt = LogDoubt(rawValue: try reader.readByte()) ?? .all
             try reader.expectEnd()
             return record

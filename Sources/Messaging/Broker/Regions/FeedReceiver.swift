@@ -64,7 +64,8 @@ final class FeedReceiver {
         source = (node, term, batch.feed, owner.now)
         let expected = batch.entries.isEmpty ? received : received + 1
         if batch.sequence == expected {
-            (received, bytesAtSource) = (expected, batch.bytesLeft)
+            received = expected
+            bytesAtSource = batch.bytesLeft
             // Heartbeats are outside the window, so they must not pile up.
             if !batch.entries.isEmpty || waiting.isEmpty && proposed.isEmpty { waiting.append((batch, owner.now)) }
             propose()

@@ -39,7 +39,8 @@ final class LogFeed {
 
     init(_ owner: Owner, for pull: RegionMessage.Pull, generation: UInt64) {
         self.owner = owner
-        let (copy, raft) = (owner.copy, owner.replica.raft)
+        let copy = owner.copy
+        let raft = owner.replica.raft
         position = pull.position
         if pull.position.generation == generation {
             isContradicted = LogFeed.contradicts(pull, raft, seed: owner.historySeed)
@@ -136,7 +137,8 @@ final class LogFeed {
     }
 
     private func readAhead() {
-        let (from, end) = (nextUnbuffered, min(replica.raft.appliedIndex, replica.raft.stableIndex))
+        let from = nextUnbuffered
+        let end = min(replica.raft.appliedIndex, replica.raft.stableIndex)
         guard !isReading, from <= end, bufferedBytes < batchBytes else { return }
         isReading = true
         owner.context.read(replica, from: from, upTo: end, maxBytes: 4 * batchBytes) { [weak self] entries in
@@ -175,7 +177,8 @@ final class LogFeed {
 
     private func takeBuffered(upTo end: LogIndex, into entries: inout [[UInt8]]) {
         guard !buffer.isEmpty else { return }
-        let (copy, rest) = (owner.copy, bufferedBytes - batchBytes)
+        let copy = owner.copy
+        let rest = bufferedBytes - batchBytes
         var hasSkipped = false
         var newest: Entry?
         while position.index < end, bufferedBytes > rest, let entry = buffer.popFirst() {
@@ -187,7 +190,8 @@ final class LogFeed {
                 entries.append(entry.data)
                 newest = entry
             }
-            (position.index, hasSkipped) = (entry.index, !isData)
+            position.index = entry.index
+            hasSkipped = !isData
         }
         if hasSkipped { entries.append(CopyCommand.skip(to: position).encoded) }
         if let newest, let written = try? PartitionTimeline.time(of: newest) { time = max(time, written) }

@@ -87,7 +87,8 @@ final class RegionLeader {
         guard let greeting = peer.current else { return nil }
         let (hello, other) = (greeting.hello, greeting.hello.state)
         var next = state
-        (next.peer, next.peerAddress) = (greeting.cluster, hello.address)
+        next.peer = greeting.cluster
+        next.peerAddress = hello.address
         guard state.peer != nil else {
             // The primary commits first, so that a standby that it refuses stays free.
             let fits =
@@ -227,7 +228,8 @@ final class RegionLeader {
             replica.mark()
         }
         guard isTrusted, isComplete else { return }
-        (next.recordsRevision, comparedTerm) = (source.revision, term)
+        next.recordsRevision = source.revision
+        comparedTerm = term
         propose(.setRegion(next))
     }
 }

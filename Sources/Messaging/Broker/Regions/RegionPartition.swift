@@ -33,7 +33,9 @@ final class RegionPartition {
         let term = replica.raft.term
         let leads = replica.raft.role == .leader && !replica.isFaulty
         if leads, let session, session == (term, state.generation, state.peer) { return true }
-        (sender, receiver, tail) = (nil, nil, nil)
+        sender = nil
+        receiver = nil
+        tail = nil
         guard leads, owner.isServing && owner.term == term || owner.historySeed == 0 && owner.hasAppliedAll else {
             return false
         }
@@ -51,7 +53,8 @@ final class RegionPartition {
         if owner.acceptsWrites, owner.context.acceptsWrites { return }
         let copy = owner.copy
         if seenReset != copy.resetAt {
-            (seenReset, sender) = (copy.resetAt, nil)
+            seenReset = copy.resetAt
+            sender = nil
             owner.historyWasReset()
         }
         owner.updateWrites()

@@ -65,7 +65,9 @@ final class RegionPeer {
     func forget() { last = nil }
 
     private func mismatch(with greeting: Greeting) -> String? {
-        let (hello, settings, state) = (greeting.hello, context.settings, state)
+        let hello = greeting.hello
+        let settings = context.settings
+        let state = state
         for expected in [state.peer, settings.region.expectedPeer] {
             guard let expected, expected != greeting.cluster else { continue }
             return "the other cluster has the id \(greeting.cluster), but this one expects \(expected)"

@@ -51,7 +51,9 @@ package struct RegionState: Equatable, Sendable {
 
     func becoming(_ role: Role, in generation: UInt64, isForced: Bool) -> RegionState {
         var next = becoming(role)
-        (next.generation, next.wasForced, next.recordsRevision) = (generation, isForced, nil)
+        next.generation = generation
+        next.wasForced = isForced
+        next.recordsRevision = nil
         if role == .primary { next.hasConflict = false }
         return next
     }
@@ -61,7 +63,9 @@ package struct RegionState: Equatable, Sendable {
 
     var detached: RegionState {
         var next = self
-        (next.peer, next.peerAddress, next.peerRevision) = (nil, "", 0)
+        next.peer = nil
+        next.peerAddress = ""
+        next.peerRevision = 0
         return next
     }
 
@@ -80,7 +84,8 @@ package struct RegionState: Equatable, Sendable {
         (generation, revision) = try (reader.readVarint(), reader.readVarint())
         peerRevision = try reader.readVarint()
         let flags = try reader.readVarint()
-        (wasForced, hasConflict) = (flags & 1 != 0, flags & 2 != 0)
+        wasForced = flags & 1 != 0
+        hasConflict = flags & 2 != 0
         supportedLevel = UInt16(truncatingIfNeeded: flags >> 2)
         peerAddress = try reader.readString(limit: RegionSettings.addressLimit, "address of a region")
         if try reader.readVarint() != 0 { recordsRevision = try reader.readVarint() }

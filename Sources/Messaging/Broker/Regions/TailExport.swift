@@ -50,7 +50,9 @@ final class TailExport {
 
     func noteSaved(_ tail: DivergedTail) {
         guard let offered, offered.tail == tail else { return }
-        (next, self.offered, retryAt) = (offered.upTo + 1, nil, .zero)
+        next = offered.upTo + 1
+        self.offered = nil
+        retryAt = .zero
     }
 
     func tick() {

@@ -69,9 +69,11 @@ final class TickPacer {
 
     /// Plans the pause after a full tick.
     func plan(maySleep: Bool, needsLightTicks: Bool) {
-        (lastTick, sleepsUntil) = (context.now, nil)
+        lastTick = context.now
+        sleepsUntil = nil
         guard isIdle else {
-            (lastInput, planned) = (context.now, .zero)
+            lastInput = context.now
+            planned = .zero
             return reportBusy()
         }
         if context.now < othersBusyUntil {

@@ -192,7 +192,8 @@ final class CommandIntake {
     }
 
     private func gather(_ numbers: Range<Int>, of message: PublishStream) {
-        let (commands, limit) = (message.commands, context.settings.batchBytes)
+        let commands = message.commands
+        let limit = context.settings.batchBytes
         // The entry stays in memory until it is flushed, and would waste up to half of a buffer that grew by doubling.
         var left = numbers.reduce(8) { $0 + commands[$1].count + CommandIntake.publishOverhead }
         var next = numbers.lowerBound

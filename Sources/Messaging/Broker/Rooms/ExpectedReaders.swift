@@ -28,7 +28,8 @@ struct ExpectedReaders {
 
     mutating func expire(at now: Instant) {
         guard now >= periodEnd else { return }
-        (previous, current) = (current, [])
+        previous = current
+        current = []
         periodEnd = now + ExpectedReaders.period
     }
 }

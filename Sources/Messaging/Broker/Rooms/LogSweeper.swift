@@ -20,7 +20,8 @@ final class LogSweeper {
     /// Begins a sweep if one is due.
     func tick() {
         guard sweep.end == nil, !rewriteForErasures() else { return }
-        let (cleanup, sweepBytes) = (context.settings.cleanup, context.settings.sweepBytes)
+        let cleanup = context.settings.cleanup
+        let sweepBytes = context.settings.sweepBytes
         if sweep.begin(
             &owner.state,
             at: context.now,
@@ -40,7 +41,8 @@ final class LogSweeper {
 
     /// Returns false if an ordinary sweep may begin.
     private func rewriteForErasures() -> Bool {
-        let (delay, cleanup) = (context.settings.erasureDelay, context.settings.cleanup)
+        let delay = context.settings.erasureDelay
+        let cleanup = context.settings.cleanup
         switch rewrites.next(
             &owner.state,
             at: context.now,
@@ -94,7 +96,8 @@ final class LogSweeper {
             sweep.finish(isWhole: false)
             return 0
         }
-        var (part, bytes) = (begun, 0)
+        var part = begun
+        var bytes = 0
         var isFull: Bool {
             // The messages of a large entry may need a whole entry again.
             if part.index > part.start, entries.first?.data.count ?? 0 > RoomEntryWriter.largeCommandBytes {

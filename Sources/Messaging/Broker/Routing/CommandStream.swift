@@ -70,7 +70,8 @@ struct CommandStream {
     /// Marks all undecided commands to be sent again.
     mutating func restart() {
         attempt += 1
-        (sent, sentBytes) = (0, 0)
+        sent = 0
+        sentBytes = 0
     }
 
     /// True if the refusal concerns the current attempt.
@@ -85,7 +86,8 @@ struct CommandStream {
         for partition: PartitionID,
         window: InFlight.Amount = InFlight.Amount(commands: .max, bytes: .max)
     ) -> PublishStream? {
-        let (end, room) = (min(commands.count, window.commands), min(window.bytes - sentBytes, 1 << 20))
+        let end = min(commands.count, window.commands)
+        let room = min(window.bytes - sentBytes, 1 << 20)
         guard sent < end, room > 0 else { return nil }
         var batch: [ArraySlice<UInt8>] = []
         batch.reserveCapacity(min(end - sent, 4096))

@@ -65,7 +65,8 @@ package struct LinkLimits: Sendable {
                 ? .replace(.publications(partition, room, epoch: epoch, [])) : .send
         case .fetched(var reply) where bytes >= smallPayload:
             // Relays of all versions repeat the read after this status. They would pass `.busy` on to the client.
-            (reply.status, reply.publications) = (.notOwner(nil), [])
+            reply.status = .notOwner(nil)
+            reply.publications = []
             return .replace(.fetched(reply))
         case .keyReadReply(var reply) where bytes >= smallPayload && featureLevel >= FeatureLevel.linkShedding:
             reply.status = .busy

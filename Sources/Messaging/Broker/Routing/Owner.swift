@@ -143,7 +143,8 @@ class Owner {
         term = replica.raft.term
         isServing = true
         acceptsWrites = isOwnLog && context.acceptsWrites
-        (lastHousekeeping, housekeepingIndex) = (now, 0)
+        lastHousekeeping = now
+        housekeepingIndex = 0
         rollCall = RollCall(lease: runLease, context)
         began()
         runsEnded()

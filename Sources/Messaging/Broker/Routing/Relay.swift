@@ -342,7 +342,9 @@ class Relay {
     /// Removes the messages of `sendOnce` that have not been sent.
     final func takeHeld() -> Deque<PeerMessage> {
         defer {
-            (held, heldBytes, urgentHeld) = ([], 0, 0)
+            held = []
+            heldBytes = 0
+            urgentHeld = 0
             charge()
         }
         return held

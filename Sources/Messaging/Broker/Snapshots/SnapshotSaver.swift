@@ -187,7 +187,8 @@ final class SnapshotSaver {
         savedKeyVersion = replica.keyOwner?.withState { $0.keyspace.version } ?? 0
         savedKeyBytes = keyBytes ?? 0
         replica.roomOwner?.withState { rooms in
-            (savedFloor, savedBelowFloor) = (rooms.logFloor, rooms.bytesBelowFloor)
+            savedFloor = rooms.logFloor
+            savedBelowFloor = rooms.bytesBelowFloor
             // While another thread encodes the state, the next entry has to copy its lists.
             context.hub.budget.spend((rooms.roomCount + rooms.scheduledCount) / 8, on: .cleanup)
         }

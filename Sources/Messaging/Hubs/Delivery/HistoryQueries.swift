@@ -109,7 +109,8 @@ final class HistoryQueries {
         var history = HistoryResult(epoch: reply.head.epoch, offset: reply.head.next - 1, publications: publications)
         history.cursor = reply.cursor ?? 0
         history.erasures = reply.erasures
-        (history.first, history.stream) = (reply.head.first, reply.stream)
+        history.first = reply.head.first
+        history.stream = reply.stream
         history.continuesFormerEpoch = continuesFormerEpoch
         context.emit(.history(token, room, .success(history)))
     }

@@ -60,7 +60,8 @@ package struct InFlight {
 
     /// - Parameter uncounted: the publishes that have not reached a relay yet.
     func isBackedUp(with uncounted: Amount, for priority: RoomPriority = .normal) -> Bool {
-        let (commands, bytes) = (total.commands + uncounted.commands, total.bytes + uncounted.bytes)
+        let commands = total.commands + uncounted.commands
+        let bytes = total.bytes + uncounted.bytes
         return switch priority {
         case .low: commands > highWater.commands / 32 || bytes > highWater.bytes / 32
         case .normal, .high: commands >= highWater.commands || bytes >= highWater.bytes
@@ -70,7 +71,8 @@ package struct InFlight {
 
     /// One of this shard's queues has changed its size.
     package mutating func replace(_ old: Amount, with new: Amount) {
-        let (commands, bytes) = (new.commands - old.commands, new.bytes - old.bytes)
+        let commands = new.commands - old.commands
+        let bytes = new.bytes - old.bytes
         total = Amount(commands: total.commands + commands, bytes: total.bytes + bytes)
         unshared = Amount(commands: unshared.commands + commands, bytes: unshared.bytes + bytes)
         assert(total.commands >= 0 && total.bytes >= 0, "only what was counted is subtracted")

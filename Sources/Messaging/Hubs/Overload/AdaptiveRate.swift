@@ -43,7 +43,8 @@ struct AdaptiveRate {
     mutating func endPeriod(of length: Interval) {
         rate = (rate + taken / length.seconds) / 2
         sinceRunningOut = ranOut || limit == nil ? .zero : sinceRunningOut + length
-        (taken, ranOut) = (0, false)
+        taken = 0
+        ranOut = false
         if sinceRunningOut >= AdaptiveRate.liftAfter { limit = nil }
     }
 

@@ -58,7 +58,10 @@ package final class LoadShedder {
         self.namespaces = namespaces
         highest = namespaces.policies.map(\.priority).min() ?? .normal
         isEnabled = namespaces.policies.contains { $0.priority != highest }
-        (rates, window, loopPressure, isInFlightTight) = (LoadShedder.unlimited, AdaptiveWindow(), .calm, false)
+        rates = LoadShedder.unlimited
+        window = AdaptiveWindow()
+        loopPressure = .calm
+        isInFlightTight = false
     }
 
     /// All rooms count as normal while shedding is disabled.
@@ -117,7 +120,8 @@ package final class LoadShedder {
         strain = max(0, min(LoadShedder.patience, strain + (pressure == .severe ? 2 : 0) - 1))
         window.endPeriod(isCalm: pressure == .calm)
         adjustRates()
-        (periodStart, pressure) = (now, .calm)
+        periodStart = now
+        pressure = .calm
     }
 
     private func adjustRates() {

@@ -152,7 +152,9 @@ final class StartPositions {
         start.publications = reply.publications
         if request.options.isFolded { start.foldedHead = reply.head }
         if request.options.latestOnly, let last = reply.publications.last {
-            (start.offset, start.publications, start.gap) = (last.offset - 1, [last], nil)
+            start.offset = last.offset - 1
+            start.publications = [last]
+            start.gap = nil
         }
         finish(request, row: row, at: start)
     }
@@ -182,7 +184,8 @@ final class StartPositions {
         let failedAttempts = consumer?.details.failures.count(at: start.offset + 1) ?? 0
         if failedAttempts >= request.options.maxAttempts {
             consumer?.exhaustedOffset = start.offset + 1
-            (publications, next) = ([], start.offset + 2)
+            publications = []
+            next = start.offset + 2
         }
         assert(start.acknowledged <= start.offset, "nothing after the start is acknowledged")
         registry[slot, row].next = next

@@ -31,7 +31,8 @@ final class StrandedSessions {
         guard !lost.isEmpty else { return }
         outageSerial = outageSerial ?? context.nextSerial()
         // A search that is under way goes on from where it is, so that it reaches every slot.
-        (slotsLeft, slotCount) = (registry.slotCount, registry.slotCount)
+        slotsLeft = registry.slotCount
+        slotCount = registry.slotCount
     }
 
     /// Until a takeover has ended, rooms do not depend on their partitions.

@@ -22,7 +22,8 @@ extension RESPConnection {
     func forwardedByKeys(_ queued: Transaction.Queued) -> Transaction.Queued {
         let traits = registry.rows[queued.row].traits
         guard traits.contains(.publish), !traits.contains(.sharded) else { return queued }
-        let (name, payload) = (queued.arguments[1], queued.arguments[2])
+        let name = queued.arguments[1]
+        let payload = queued.arguments[2]
         guard name.withUnsafeBytes({ isValid(channel: $0) }) else { return queued }
         let room = shard.room(.channel, name)
         guard shard.broker.forwardsFromKeys(to: room),

@@ -107,7 +107,9 @@ struct Tracking {
             wanted.prefixes = all.sorted { $0.lexicographicallyPrecedes($1) }
         }
         options = wanted
-        (isRedirectionBroken, hasChosen, awaited) = (false, false, [])
+        isRedirectionBroken = false
+        hasChosen = false
+        awaited = []
     }
 
     mutating func turnOff() { self = Tracking() }

@@ -30,7 +30,8 @@ final class CallChannel {
             let effect = "API calls are shared with any other deployment on this server and prefix"
             context.emit(.refused("SUBSCRIBE \(channel): \(effect) (ACL rule &\(context.settings.prefix)*)"))
         }
-        (isAwaitingReply, isDenied) = (false, true)
+        isAwaitingReply = false
+        isDenied = true
         return true
     }
 }

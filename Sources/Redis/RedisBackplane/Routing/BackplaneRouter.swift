@@ -79,8 +79,10 @@ package final class BackplaneRouter {
         guard settings.topology == .cluster else { return }
         discoverIfDue()
         releasePublishes()
-        let (fetches, requests) = (pausedFetches, pausedRequests)
-        (pausedFetches, pausedRequests) = ([], [])
+        let fetches = pausedFetches
+        let requests = pausedRequests
+        pausedFetches = []
+        pausedRequests = []
         for attempt in fetches { table.home(of: attempt.room).core.resume(attempt) }
         for request in requests { send(request) }
         openNewServers()

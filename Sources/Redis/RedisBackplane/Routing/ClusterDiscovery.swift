@@ -32,7 +32,8 @@ struct ClusterDiscovery {
         // Masters that report a failed cluster may be the minority side of a partition.
         let known = seeds + (map?.replicas ?? []) + (map?.masters ?? [])
         let candidates = connected.isEmpty || problem != nil ? known : connected
-        (lastQuery, isWaiting) = (now, true)
+        lastQuery = now
+        isWaiting = true
         sent += 1
         return Query(server: candidates[(sent - 1) % candidates.count], number: sent)
     }
@@ -45,7 +46,8 @@ struct ClusterDiscovery {
         answered = query.number
         if replies[0] != lastSlots {
             do {
-                (map, lastSlots) = (try SlotMap(clusterSlots: replies[0], from: query.server), replies[0])
+                map = try SlotMap(clusterSlots: replies[0], from: query.server)
+                lastSlots = replies[0]
             } catch {
                 problem = error.description
                 throw error

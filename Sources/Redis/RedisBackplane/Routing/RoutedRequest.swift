@@ -23,7 +23,9 @@ final class RoutedRequest {
 
     init(_ commands: [RESPCommand], deadline: Instant, completion: @escaping (RedisResult) -> Void) {
         precondition(!commands.isEmpty)
-        (self.commands, self.deadline, self.completion) = (commands, deadline, completion)
+        self.commands = commands
+        self.deadline = deadline
+        self.completion = completion
         replies = Array(repeating: .null, count: commands.count)
         open = Array(commands.indices)
     }
@@ -42,7 +44,9 @@ final class RoutedRequest {
             pipelines[index].rows.append(row)
             pipelines[index].commands.append(importer == nil ? commands[row] : commands[row].asking)
         }
-        (open, importers, pipelinesInFlight) = ([], [:], pipelines.count)
+        open = []
+        importers = [:]
+        pipelinesInFlight = pipelines.count
         rounds += 1
         return pipelines
     }

@@ -10,7 +10,9 @@ package final class BackplaneServer {
     fileprivate var lastNeeded: Instant
 
     fileprivate init(_ address: RedisAddress, core: Backplane, now: Instant) {
-        (self.address, self.core, lastNeeded) = (address, core, now)
+        self.address = address
+        self.core = core
+        lastNeeded = now
     }
 
     /// Owns the slots of a cluster for which no address is known: all of them, until the first map arrives. It has no
@@ -44,7 +46,9 @@ final class ServerTable {
     private var imports: [RoomName: BackplaneServer] = [:]
 
     init(_ addresses: [RedisAddress], settings: BackplaneSettings, now: Instant, wall: Timestamp) {
-        (self.settings, self.now, self.wall) = (settings, now, wall)
+        self.settings = settings
+        self.now = now
+        self.wall = wall
         names = RedisNames(settings)
         random = Xoshiro256(seed: settings.seed)
         let first = server(at: settings.topology == .cluster ? RedisAddress.unknown : addresses[0])

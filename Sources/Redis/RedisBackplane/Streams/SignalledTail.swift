@@ -22,7 +22,9 @@ final class SignalledTail: StreamTail {
     private var nextSweep = Instant.zero
 
     init(_ context: BackplaneContext, rooms: StreamRegistry, subscriptions: ShardSubscriptions) {
-        (self.context, self.rooms, self.subscriptions) = (context, rooms, subscriptions)
+        self.context = context
+        self.rooms = rooms
+        self.subscriptions = subscriptions
         reads = Array(repeating: [], count: rooms.readerCount)
     }
 

@@ -90,7 +90,8 @@ final class StreamAppender {
     /// WAIT only covers the replication stream up to its own connection's last write, hence the barrier.
     private func confirm(duplicate: Append, at position: Position) {
         var append = duplicate
-        (append.position, append.isDuplicate) = (position, true)
+        append.position = position
+        append.isDuplicate = true
         guard context.settings.waitReplicas > 0 else { return acknowledge(append) }
         needsWait = true
         var barrier = RESPCommand("SET", RESPArgument(context.names.barrier), "-", "PX", "60000")
@@ -126,7 +127,8 @@ final class StreamAppender {
         guard needsWait, !isWaitInFlight else { return }
         needsWait = false
         isWaitInFlight = true
-        let (replicas, timeout) = (context.settings.waitReplicas, context.settings.waitTimeout)
+        let replicas = context.settings.waitReplicas
+        let timeout = context.settings.waitTimeout
         let command = RESPCommand("WAIT", RESPArgument(replicas), RESPArgument(timeout.milliseconds))
         context.sendOnWriter(command, for: .wait, extraTimeout: timeout)
     }

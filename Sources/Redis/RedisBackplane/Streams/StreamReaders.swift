@@ -36,7 +36,9 @@ final class StreamReaders {
     private let tail: any StreamTail
 
     init(_ context: BackplaneContext, rooms: StreamRegistry, tail: any StreamTail) {
-        (self.context, self.rooms, self.tail) = (context, rooms, tail)
+        self.context = context
+        self.rooms = rooms
+        self.tail = tail
     }
 
     // MARK: Subscribers

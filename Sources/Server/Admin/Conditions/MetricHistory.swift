@@ -16,7 +16,8 @@ struct MetricHistory: Sendable {
 
     /// Both times are in seconds. Windows follow `uptime`, which never jumps.
     mutating func record(_ snapshot: MetricSnapshot, uptime: Int, time: Double) {
-        (self.uptime, self.time) = (uptime, time)
+        self.uptime = uptime
+        self.time = time
         for (name, seconds) in retention {
             let values = Vector(snapshot.samples(named: name).map { ($0.labels, $0.value) }, uniquingKeysWith: max)
             frames[name]?.removeAll { $0.uptime < uptime - seconds }

@@ -20,7 +20,9 @@ package final class EventFile: @unchecked Sendable {
     package init?(path: String, sizeMax: Int = 1 << 20) {
         let descriptor = EventFile.open(path)
         guard descriptor >= 0 else { return nil }
-        (self.path, self.sizeMax, self.descriptor) = (path, sizeMax, descriptor)
+        self.path = path
+        self.sizeMax = sizeMax
+        self.descriptor = descriptor
         // A crash may have left half a line, which must not swallow the next one.
         var last = UInt8(ascii: "\n")
         _ = pread(descriptor, &last, 1, max(0, lseek(descriptor, 0, SEEK_END) - 1))

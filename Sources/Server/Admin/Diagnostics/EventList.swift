@@ -9,7 +9,9 @@ package struct EventList: Codable, Sendable {
 
         /// - Parameter kinds: empty for all.
         package init(kinds: [String], since: Timestamp, limit: Int) {
-            (self.kinds, self.since, self.limit) = (kinds, since, min(limit, DiagnosticQuery.limitMax))
+            self.kinds = kinds
+            self.since = since
+            self.limit = min(limit, DiagnosticQuery.limitMax)
         }
 
         package var target: String { "/events?kind=\(kinds.joined(separator: ","))&since=\(since)&limit=\(limit)" }

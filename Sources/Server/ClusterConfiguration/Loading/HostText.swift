@@ -9,11 +9,13 @@ enum HostText {
         var (host, port) = (text[...], Substring())
         if text.hasPrefix("[") {
             guard let end = text.firstIndex(of: "]") else { return nil }
-            (host, port) = (text[..<end].dropFirst(), text[end...].dropFirst())
+            host = text[..<end].dropFirst()
+            port = text[end...].dropFirst()
             guard IPAddress(host) != nil, port.isEmpty || port.hasPrefix(":") else { return nil }
         } else if let colon = text.firstIndex(of: ":") {
             if colon == text.lastIndex(of: ":") {
-                (host, port) = (text[..<colon], text[colon...])
+                host = text[..<colon]
+                port = text[colon...]
             } else if IPAddress(text) == nil {
                 return nil
             }

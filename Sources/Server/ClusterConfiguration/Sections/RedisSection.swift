@@ -100,8 +100,10 @@ extension ClusterConfiguration {
     /// The same file in Redis mode, for a cluster whose rooms are still in the Redis that it describes.
     package func overRedis() throws(ConfigurationError) -> ClusterConfiguration {
         var changed = self
-        (changed.cluster.mode, changed.cluster.backplane) = (.cluster, .redis)
-        (changed.redis.enabled, changed.redis.pubsubEnabled) = (true, true)
+        changed.cluster.mode = .cluster
+        changed.cluster.backplane = .redis
+        changed.redis.enabled = true
+        changed.redis.pubsubEnabled = true
         var problems = ProblemList(source: path)
         changed.redis.readParameters(&problems)
         changed.validateRedis(&problems)

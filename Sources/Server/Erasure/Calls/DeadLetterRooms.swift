@@ -57,7 +57,8 @@ package struct DeadLetterRooms: Sendable {
             let members = try? JSONMembers(Array(body.payload))
         else { return nil }
         if let prefix = prefixes[room] {
-            let (sender, time) = (body.sender.map { Array($0.user) }, publication.timestamp)
+            let sender = body.sender.map { Array($0.user) }
+            let time = publication.timestamp
             guard let event = ErasureAnswer.ClientEvent(members, from: sender, prefix: prefix, at: time) else {
                 return nil
             }

@@ -89,7 +89,8 @@ package struct ErasureCalls: Sendable {
             return result(state.outcome(ofErasing: subject.scope, in: subject.room, epoch: epoch), answer)
         }
         if operation == "search" || operation == "letters" {
-            let (rooms, writer) = (DeadLetterRooms(node.configuration), node.writer)
+            let rooms = DeadLetterRooms(node.configuration)
+            let writer = node.writer
             var goal = ErasureSearch.Goal.letters(rooms)
             if operation == "search", let subject {
                 goal = .messages(ErasureFilter([ErasureRecord(room: subject.room, scope: subject.scope, epochs: [])]))
@@ -209,7 +210,8 @@ package struct ErasureCalls: Sendable {
             status.formerLogs += logs
         }
         let ids = await node.on(shard: 0) { (broker: Broker) -> (own: String?, peer: String?) in broker.regionIDs }
-        (status.cluster, status.peer) = (ids.own, ids.peer)
+        status.cluster = ids.own
+        status.peer = ids.peer
         status.keyPartitions = await node.on(shard: 0) { (broker: Broker) -> Int in broker.settings.keyPartitions }
         let present = Set(status.replicas.map(\.partition)).union(status.keyReplicas.map(\.partition))
         for number in 0..<(status.partitions + status.keyPartitions) where !present.contains(number) {

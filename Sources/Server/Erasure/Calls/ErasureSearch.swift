@@ -78,7 +78,8 @@ struct ErasureSearch: Sendable {
 
     /// Continues to read the log once, for all rooms.
     private func page(of pass: LogPasses.Pass) async -> ErasureAnswer? {
-        var (state, sweep) = (pass.state, pass.sweep)
+        var state = pass.state
+        var sweep = pass.sweep
         let deadline = MonotonicClock.now() + ErasureSearch.pageTime
         var answer = ErasureAnswer()
         var bytes = 0
@@ -105,7 +106,8 @@ struct ErasureSearch: Sendable {
         let first = Place(cursor: cursor.dropFirst(prefix.count))
         let rooms = state.roomNames.filter { !RoomName.precedes($0, first.room) }.sorted(by: RoomName.precedes)
         let deadline = MonotonicClock.now() + ErasureSearch.pageTime
-        var (answer, bytes) = (ErasureAnswer(), 0)
+        var answer = ErasureAnswer()
+        var bytes = 0
         for room in rooms {
             var place =
                 room == first.room && first.room.count > 0 ? first : Place(room, part: prefix.isEmpty ? .log : .folded)
@@ -148,7 +150,9 @@ struct ErasureSearch: Sendable {
 
     /// Returns the publications at a place, and moves it behind them.
     private func read(_ place: inout Place, in state: inout PartitionState, followsPass: Bool) async -> [Publication]? {
-        let (room, limit, bytes) = (place.room, 1024, 1 << 20)
+        let room = place.room
+        let limit = 1024
+        let bytes = 1 << 20
         if place.part == .rows {
             let page = state.table(of: room).page(after: place.key[...], limit: limit, bytes: bytes, at: 0)
             if let next = page.next { place.key = next } else { place.part = .end }

@@ -48,7 +48,8 @@ struct ErasedLetters: Sendable {
         }
         // What a search has found is erased with at least two offsets: see `ErasureSweep`.
         let asked: [ErasureRecord] = every.filter { ErasedLetters.offsetCount(of: $0) == 1 }
-        let (byOffset, state) = (ErasureFilter(asked), PartitionState(partition: PartitionID(0)))
+        let byOffset = ErasureFilter(asked)
+        let state = PartitionState(partition: PartitionID(0))
         var times: [RoomName: Timestamp] = [:]
         for record in asked where times[record.room] == nil {
             times[record.room] = byOffset.messages(of: record.room, in: state).unknownBefore

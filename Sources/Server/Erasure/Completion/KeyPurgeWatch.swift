@@ -43,7 +43,8 @@ struct KeyPurgeWatch {
         let due: [Request] = requests.filter { !known.contains($0) }
         if !due.isEmpty {
             refusals = await client.send(due)
-            (sent, repeatAt) = (requests, MonotonicClock.now() + .seconds(10))
+            sent = requests
+            repeatAt = MonotonicClock.now() + .seconds(10)
         }
         return obstacles + refusals
     }

@@ -28,7 +28,8 @@ enum AccessQuery {
         guard token == nil || setup.tokens != nil else {
             return .refused("this node has no signing key for tokens: see auth.token_secret")
         }
-        let (client, keys) = (clients.first ?? .anonymous, setup.tokens?.keys)
+        let client = clients.first ?? .anonymous
+        let keys = setup.tokens?.keys
         do {
             let answer = try await AccessExplanation.explain(request, in: room, by: client, setup.live.running, keys)
             return .done(answer.json())

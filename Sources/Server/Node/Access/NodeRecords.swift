@@ -258,7 +258,8 @@ final class NodeRecords: @unchecked Sendable {
     /// Each attempt is valid for one revision only. Repeated unchanged, it could undo what others have written since.
     private func writeRevocations(by runtime: ShardRuntime) {
         guard !isRevoking else { return }
-        var (rows, batch) = ([ClusterRecords.Change.Row](), [Revocation]())
+        var rows = [ClusterRecords.Change.Row]()
+        var batch = [Revocation]()
         while let next = waitingRevocations.first, batch.count < NodeRecords.revocationsPerChange,
             !batch.contains(where: { $0.user == next.user })
         {

@@ -36,7 +36,8 @@ struct ShardHooks: @unchecked Sendable {
         for shard: GatewayShard,
         after former: ShardHooks? = nil
     ) throws(HTTPClient.Failure) {
-        let (auth, http) = (configuration.auth, configuration.httpClient)
+        let auth = configuration.auth
+        let http = configuration.httpClient
         self.shard = shard
         form = Form(
             fixedHeaders: auth.hookHeaders,

@@ -98,7 +98,9 @@ final class ClusterSessions: Sendable {
 
     private func record(_ answers: [EdgeAnswer]) -> NodeRecord {
         var record = NodeRecord()
-        (record.identity, record.name, record.version) = (identity, setup.own.id, BuildInfo.version)
+        record.identity = identity
+        record.name = setup.own.id
+        record.version = BuildInfo.version
         record.clients = answers.reduce(0) { $0 + $1.report.matched }
         record.users = Set(answers.flatMap(\.users)).count
         record.rooms = Set(answers.flatMap(\.rooms)).count

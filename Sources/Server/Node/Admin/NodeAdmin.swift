@@ -55,7 +55,9 @@ struct NodeAdmin: Sendable {
         _ monitor: NodeMonitor,
         _ conditions: ConditionWatch
     ) -> AdminRoutes {
-        let (report, gossip, sessions) = (backplane.report, backplane.gossip, backplane.sessions)
+        let report = backplane.report
+        let gossip = backplane.gossip
+        let sessions = backplane.sessions
         @Sendable func currentStatus() async -> StatusReport {
             await monitor.status(conditions: conditions.active)
         }
@@ -113,7 +115,8 @@ struct NodeAdmin: Sendable {
         _ routes: AdminRoutes,
         revocations: @escaping @Sendable () -> Revocations?
     ) async throws -> AdminService? {
-        let (host, port) = (setup.configuration.admin.host, setup.own.adminPort)
+        let host = setup.configuration.admin.host
+        let port = setup.own.adminPort
         guard port != 0 else { return nil }
         let admin = setup.configuration.admin
         let access = AdminAccess(

@@ -58,14 +58,16 @@ extension NamespaceTable {
     func shortenings(from current: NamespaceTable) -> [String] {
         let prefixes = Set((policies + current.policies).map(\.prefix)).sorted { $0.lexicographicallyPrecedes($1) }
         return prefixes.compactMap { (prefix: [UInt8]) -> String? in
-            let (old, new) = (current.policy(for: RoomName(prefix)), policy(for: RoomName(prefix)))
+            let old = current.policy(for: RoomName(prefix))
+            let new = policy(for: RoomName(prefix))
             // The node keeps rooms of its own for webhooks.
             guard old.deliveryClass.isLogged, !prefix.starts(with: "$webhook:".utf8) else { return nil }
             let name = SettingText.quote(String(decoding: prefix, as: UTF8.self))
             guard new.deliveryClass.isLogged else { return "\(name): no longer stored" }
             var changes: [String] = []
             func compare(_ key: String, _ limit: KeyPath<NamespacePolicy, UInt64>, _ text: (UInt64) -> String) {
-                let (before, after) = (old[keyPath: limit], new[keyPath: limit])
+                let before = old[keyPath: limit]
+                let after = new[keyPath: limit]
                 guard after > 0, before == 0 || after < before else { return }
                 changes.append("\(key) from \(before == 0 ? "unlimited" : text(before)) to \(text(after))")
             }

@@ -22,7 +22,8 @@ struct KnownCluster: Sendable {
     /// (`ClusterSearch`).
     static func find(_ setup: NodeSetup, _ storage: NodeStorage, _ mesh: NodeMesh?) async throws -> KnownCluster {
         let listed = setup.configuration.members(asSeenBy: setup.own)
-        var (formation, members) = (storage.formation, storage.members)
+        var formation = storage.formation
+        var members = storage.members
         let directory = storage.directory
         if let evidence = storage.verdict.evidence, !directory.isMoved {
             setup.logger.warning("\(restored(storage, evidence.description))")

@@ -47,7 +47,8 @@ final class NodeGossip: @unchecked Sendable {
     }
 
     private init(_ node: NodeRuntime, _ shards: BrokerShards) throws {
-        let (configuration, own) = (node.configuration, node.setup.own)
+        let configuration = node.configuration
+        let own = node.setup.own
         self.node = node
         runtimes = shards.runtimes
         limit = configuration.limits.maxConnections
@@ -113,7 +114,8 @@ final class NodeGossip: @unchecked Sendable {
         do {
             try await gossip.start()
         } catch {
-            let (host, port) = (node.setup.host, node.setup.own.gossipPort)
+            let host = node.setup.host
+            let port = node.setup.own.gossipPort
             throw NodeError.listen(what: "gossip", host: host, port: port, reason: NodeError.reason(error))
         }
         let shard = runtimes[0].shard

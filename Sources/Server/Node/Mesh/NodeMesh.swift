@@ -36,7 +36,8 @@ final class NodeMesh: Sendable {
         _ shard: Shard,
         _ inboxes: ShardInboxes
     ) async throws -> NodeMesh {
-        let (configuration, own) = (setup.configuration, setup.own)
+        let configuration = setup.configuration
+        let own = setup.own
         let search = ClusterSearch(setup, storage, now: MonotonicClock.now())
         let bootstrap = Bootstrap(search: search, storage, name: own.id, setup.logger)
         var settings = try MeshSettings(
@@ -126,7 +127,9 @@ final class NodeMesh: Sendable {
         _ admin: inout NodeAdmin?
     ) async throws -> (founders: [String: NodeID]?, loss: String?) {
         let began = MonotonicClock.now()
-        var (told, toldAt, hasLoss) = ("", Instant.zero, false)
+        var told = ""
+        var toldAt = Instant.zero
+        var hasLoss = false
         while true {
             let isMoved = storage.verdict.isClone && storage.directory.isMoved
             let (step, search) = try await loop.submit({ [bootstrap] in bootstrap.step(isMoved: isMoved) }).get()

@@ -64,7 +64,8 @@ final class NodeOutbox: @unchecked Sendable {
     }
 
     private func begin() {
-        let (edge, shard) = (runtime.gateway.edge, runtime.shard)
+        let edge = runtime.gateway.edge
+        let shard = runtime.shard
         var settings = OutboxReader.Settings(name: section.name, failedRoom: RoomName(section.failedRoom))
         settings.pollInterval = section.pollInterval
         settings.batchSize = section.batchSize
@@ -103,7 +104,8 @@ final class NodeOutbox: @unchecked Sendable {
     }
 
     private func log(_ event: OutboxReader.Event) {
-        let (subject, now) = ("PostgreSQL outbox \(section.name)", MonotonicClock.now())
+        let subject = "PostgreSQL outbox \(section.name)"
+        let now = MonotonicClock.now()
         switch event {
         case .started: logger.notice("\(subject) is read by this node")
         case .stopped: logger.notice("\(subject) is no longer read by this node")

@@ -19,7 +19,8 @@ struct RESPListeners: Sendable {
     private init(_ shards: [RESPShard]) { self.shards = shards }
 
     static func open(_ setup: NodeSetup, _ shards: [RESPShard]) async throws -> RESPListeners {
-        let (configuration, own) = (setup.configuration, setup.own)
+        let configuration = setup.configuration
+        let own = setup.own
         var all = RESPListeners(shards)
         guard !shards.isEmpty else { return all }
         for configured in configuration.listeners(of: own) {

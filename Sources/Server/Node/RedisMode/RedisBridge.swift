@@ -63,7 +63,8 @@ final class RedisBridge: Sendable {
         _ events: EventLog,
         hub: @escaping (Int, HubMessage) -> Void
     ) throws -> RedisBridge {
-        let (configuration, logger) = (try setup.configuration.overRedis(), setup.logger)
+        let configuration = try setup.configuration.overRedis()
+        let logger = setup.logger
         let adapter = RedisAdapter(
             shard: shard,
             settings: try settings(configuration, own: setup.own, seed: SecureRandom.number()),

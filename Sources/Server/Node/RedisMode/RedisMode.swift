@@ -19,7 +19,8 @@ extension NodeService {
     /// Starts the backplane of a node in Redis mode, which has no log, no mesh and no consensus. The adapter runs on
     /// shard 0.
     static func startRedisMode(_ setup: NodeSetup, _ parts: inout RunningParts) async throws -> NodeBackplane {
-        let (configuration, logger) = (setup.configuration, setup.logger)
+        let configuration = setup.configuration
+        let logger = setup.logger
         let fence = TakeoverFence(setup)
         try fence.checkDirectory()
         for warning in NodeWarnings.atStart(configuration, knowsCluster: true) { logger.warning("\(warning)") }
@@ -148,7 +149,8 @@ extension NodeService {
     /// Connects a node whose rooms do not go through Redis to Redis, for health and statistics only. Returns nil if
     /// Redis is disabled.
     static func startPool(_ setup: NodeSetup, on shard: Shard, _ events: EventLog) async throws -> RedisBridge? {
-        let (configuration, logger) = (setup.configuration, setup.logger)
+        let configuration = setup.configuration
+        let logger = setup.logger
         guard configuration.redisEnabled else { return nil }
         let adapter = RedisAdapter(
             shard: shard,

@@ -27,7 +27,9 @@ final class RedisRevocations: Sendable {
     private let lastReadStart = Atomic(MonotonicClock.now().nanoseconds)
 
     init(bridge: RedisBridge, names: RedisNames, shards: [GatewayShard], logger: Logger) {
-        (self.bridge, self.shards, self.logger) = (bridge, shards, logger)
+        self.bridge = bridge
+        self.shards = shards
+        self.logger = logger
         state = Lock(State(log: RevocationLog(names)))
     }
 

@@ -33,7 +33,10 @@ final class RedisSessionPeers: SessionPeers {
 
     init(bridge: RedisBridge, names: RedisNames, node: String, deployment: String, identity: UInt64) {
         self.deployment = deployment
-        (self.bridge, self.names, self.node, self.identity) = (bridge, names, node, identity)
+        self.bridge = bridge
+        self.names = names
+        self.node = node
+        self.identity = identity
     }
 
     var count: Int { 0 }

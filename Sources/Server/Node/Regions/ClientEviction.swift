@@ -14,12 +14,14 @@ struct ClientEviction {
 
     mutating func isDue(_ role: RegionState.Role, at now: Instant) -> Bool {
         if role == .primary || role == .handingOver {
-            (hasStrays, deadline) = (true, nil)
+            hasStrays = true
+            deadline = nil
             return false
         }
         if deadline == nil, hasStrays || role == .fenced { deadline = now + delay }
         guard now >= deadline ?? .distantFuture else { return false }
-        (hasStrays, deadline) = (false, nil)
+        hasStrays = false
+        deadline = nil
         return true
     }
 }

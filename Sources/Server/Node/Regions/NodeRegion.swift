@@ -33,8 +33,10 @@ struct NodeRegion: Sendable {
         let state = first.state ?? RegionState()
         guard isFounded, node.regionCarrier != nil || state.peer != nil || state.role != .primary else { return nil }
         var report = RegionReport(role: RegionReport.Role(state.role))
-        (report.generation, report.revision) = (state.generation, state.revision)
-        (report.peerID, report.peerAddress) = (state.peer?.description, state.peerAddress)
+        report.generation = state.generation
+        report.revision = state.revision
+        report.peerID = state.peer?.description
+        report.peerAddress = state.peerAddress
         report.silenceMilliseconds = first.silence?.milliseconds
         report.hasSameNamespaces = first.hasSameNamespaces
         for shard in node.inboxes.indices {
@@ -141,8 +143,11 @@ extension RegionReport.Role {
 extension RegionReport.Progress {
     fileprivate init(_ partition: RegionStatus.Partition) {
         self.init()
-        (partitions, writable, copying) = (1, partition.acceptsWrites ? 1 : 0, partition.isCopying ? 1 : 0)
-        (lagMilliseconds, lagBytes) = (partition.lag.milliseconds, partition.lagBytes)
+        partitions = 1
+        writable = partition.acceptsWrites ? 1 : 0
+        copying = partition.isCopying ? 1 : 0
+        lagMilliseconds = partition.lag.milliseconds
+        lagBytes = partition.lagBytes
         completeUntil = partition.completeUntil
     }
 }

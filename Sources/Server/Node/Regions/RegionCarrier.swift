@@ -51,7 +51,8 @@ struct RegionCarrier: Sendable {
                 }
             }
         }.get()
-        let (host, port) = (setup.host, setup.own.regionPort)
+        let host = setup.host
+        let port = setup.own.regionPort
         do {
             _ = try await links.start(host: host, port: port) { sender, bytes in
                 let message = try RegionMessage(decoding: bytes)

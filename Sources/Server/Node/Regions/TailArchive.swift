@@ -34,7 +34,9 @@ struct TailArchive: Sendable {
 
         init(_ command: PublishCommand) throws {
             let body = try MessageBody(decoding: command.body)
-            (room, data, key) = (Text(command.room.bytes), Text(body.payload), body.key.map { Text($0) })
+            room = Text(command.room.bytes)
+            data = Text(body.payload)
+            key = body.key.map { Text($0) }
             idempotencyKey = command.idempotencyKey.isEmpty ? nil : Text(command.idempotencyKey)
             removed = body.isRemoval ? true : nil
             (change, message) = (body.change?.kind.name, body.change?.message)

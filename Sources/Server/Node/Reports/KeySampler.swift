@@ -99,7 +99,9 @@ final class KeySampler: Sendable {
                 to: 0
             )
         }
-        var (parser, position, replies) = (RESPReplyParser(), 0, [RESPValue]())
+        var parser = RESPReplyParser()
+        var position = 0
+        var replies = [RESPValue]()
         while let reply = bytes.withUnsafeBytes({ try? parser.next($0, from: &position) }) { replies.append(reply) }
         return replies
     }

@@ -37,7 +37,8 @@ struct NodeMonitor: Sendable {
 
     /// Runs until the task is cancelled.
     func watch() async {
-        let (configuration, probes) = (setup.configuration, backplane.diagnostics.probes)
+        let configuration = setup.configuration
+        let probes = backplane.diagnostics.probes
         async let survey: Void = consumers.run(
             probes,
             partitions: configuration.cluster.partitions,
@@ -140,7 +141,8 @@ struct NodeMonitor: Sendable {
         var status = await drain.complete(await backplane.report.status())
         status.region = await backplane.region?.inspect()?.report
         if status.ready, let reason = unreadiness(ReadinessPolicy()) { (status.ready, status.reason) = (false, reason) }
-        let (causes, judge) = (NodeCauses(node: setup.own.id), outcomes.judge)
+        let causes = NodeCauses(node: setup.own.id)
+        let judge = outcomes.judge
         let recent = judge.recent(at: MonotonicClock.now())
         var all = causes.descriptors(areExhausted: isOutOfDescriptors, limit: setup.descriptorLimit)
         all += causes.failures(recent, isFailing: judge.isFailing)

@@ -53,7 +53,8 @@ final class OutcomeWatch: Sendable {
     private func runRound(_ setup: NodeSetup, _ backplane: NodeBackplane) async {
         var problem: DeliveryProbe.Problem?
         if judge.needsProbe, let probe = backplane.probe { problem = await probe() }
-        let (isLost, now) = (problem?.isLost ?? false, MonotonicClock.now())
+        let isLost = problem?.isLost ?? false
+        let now = MonotonicClock.now()
         state.withLock { $0.judge(isProbeLost: isLost, at: now) }
         guard judge.needsWitness(at: now) else { return }
         let hasWitness = await findWitness(setup, backplane)

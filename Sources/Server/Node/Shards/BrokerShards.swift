@@ -60,7 +60,8 @@ struct BrokerShards: Sendable {
         node.setup.live.warn { node.respServer.warning(from: $0, to: $1) }
         node.setup.live.follow { running, file in
             let shared = SharedSettings(running.adoptingSecrets(of: file))
-            let (keyedRooms, webhooks) = (KeyedRooms(running), WebhookDefinition.all(in: running))
+            let keyedRooms = KeyedRooms(running)
+            let webhooks = WebhookDefinition.all(in: running)
             let room = running.lifecycleRoom
             let adoptForRedisClients = node.respServer.prepare(running)
             return {

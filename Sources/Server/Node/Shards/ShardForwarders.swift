@@ -230,7 +230,8 @@ private final class StreamReceiver: EventReceiver {
 
     private static func failure(in result: Result<KeyOutcome, RequestError>) -> String? {
         guard case .success(.replied(let bytes)) = result else { return "Redis keys cannot be written: \(result)" }
-        var (parser, position) = (RESPReplyParser(), 0)
+        var parser = RESPReplyParser()
+        var position = 0
         let reply = bytes.withUnsafeBytes { try? parser.next($0, from: &position) }
         let errors = (reply?.elements ?? reply.map { [$0] } ?? []).compactMap(\.errorText)
         return errors.first { !$0.hasPrefix("ERR The ID specified in XADD is equal or smaller") }

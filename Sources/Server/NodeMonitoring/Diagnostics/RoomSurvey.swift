@@ -46,7 +46,8 @@ struct RoomSurvey: Equatable, Sendable {
             let names = Set(rates.keys).union(subscribers.keys).filter(isWanted)
             return (RoomList(names.map { row($0, rates, subscribers: subscribers[$0] ?? 0) }), subscribers.count)
         }
-        var (list, names) = (RoomList(), Set(rates.keys))
+        var list = RoomList()
+        var names = Set(rates.keys)
         for partition in 0..<partitions {
             guard let owned = try await probe.run({ $0.broker?.rooms(of: PartitionID(UInt32(partition))) }) else {
                 continue
@@ -89,7 +90,8 @@ struct RoomSurvey: Equatable, Sendable {
     private func ownedRow(_ room: RoomName, _ rates: ShardProbe.Traffic, _ broker: Broker?) -> RoomList.Room? {
         guard let broker, let (usage, subscribers) = broker.usage(of: room) else { return nil }
         var row = row(room, rates, subscribers: Int(subscribers))
-        (row.node, row.partition) = (node, Int(broker.partition(of: room).rawValue))
+        row.node = node
+        row.partition = Int(broker.partition(of: room).rawValue)
         row.messages = Int(usage.messages)
         (row.logBytes, row.tableBytes, row.scheduledBytes) = (usage.logBytes, usage.tableBytes, usage.scheduledBytes)
         row.bytes = usage.logBytes + usage.tableBytes + usage.scheduledBytes

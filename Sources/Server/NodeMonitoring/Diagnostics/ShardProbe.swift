@@ -39,7 +39,10 @@ package final class ShardProbe: PublishObserver, @unchecked Sendable {
     package var hasClients: Bool { gateway.metrics.activeSessions > 0 }
 
     package init(_ gateway: GatewayShard, hub: Hub, broker: Broker? = nil, resp: RESPShard? = nil, shards: Int) {
-        (self.gateway, self.hub, self.broker, self.resp) = (gateway, hub, broker, resp?.edge)
+        self.gateway = gateway
+        self.hub = hub
+        self.broker = broker
+        self.resp = resp?.edge
         let capacity = max(32, ShardProbe.recordsPerStep / shards)
         recorder = TraceRecorder(node: gateway.configuration.nodeName, capacity: capacity, clock: WallClock.now)
     }
@@ -64,7 +67,8 @@ package final class ShardProbe: PublishObserver, @unchecked Sendable {
 
     /// From now on, reports new outcomes of requests with the shard's ticks, at most twice a second.
     package func watchOutcomes(_ report: @escaping @Sendable (Outcomes, Instant) -> Void) {
-        var (due, reported) = (Instant.zero, Outcomes())
+        var due = Instant.zero
+        var reported = Outcomes()
         gateway.loop.atEveryTick { [self] now, _ in
             guard now >= due else { return }
             due = now + .milliseconds(500)

@@ -11,7 +11,8 @@ import NodeSettings
 extension SpanExporter {
     /// Starts to export the spans of all shards, or returns nil if the node exports none.
     static func start(_ setup: any NodeStart, _ probes: [ShardProbe]) -> SpanExporter? {
-        let (section, logger) = (setup.configuration.openTelemetry, setup.logger)
+        let section = setup.configuration.openTelemetry
+        let logger = setup.logger
         guard let export = section.export, let url = HTTPURL(export.url.text), let shard = probes.first?.shard else {
             return nil
         }
@@ -20,8 +21,10 @@ extension SpanExporter {
         settings.resource = export.resource.merging(
             ["service.name": "vencejo", "service.version": BuildInfo.version, "service.instance.id": setup.own.id]
         ) { given, _ in given }
-        (settings.timeout, settings.delay) = (export.timeout, export.delay)
-        (settings.queueSize, settings.batchSize) = (export.queueSize, export.batchSize)
+        settings.timeout = export.timeout
+        settings.delay = export.delay
+        settings.queueSize = export.queueSize
+        settings.batchSize = export.batchSize
         settings.spansPerSecond = section.spansPerSecond
         let warn: @Sendable (String) -> Void = { logger.warning("cannot export spans to \(url.origin): \($0)") }
         do {

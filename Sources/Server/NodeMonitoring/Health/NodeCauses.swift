@@ -52,7 +52,8 @@ package struct NodeCauses {
 
     package func credentials(_ recent: Outcomes) -> [Cause] {
         Outcomes.Credential.allCases.compactMap { kind -> Cause? in
-            let (refused, accepted) = (recent[.refused(kind)], recent[.accepted(kind)])
+            let refused = recent[.refused(kind)]
+            let accepted = recent[.accepted(kind)]
             guard refused >= NodeCauses.fewRequests, refused > accepted else { return nil }
             let rest =
                 switch kind {
@@ -103,7 +104,8 @@ package struct NodeCauses {
 
     package func hooks(_ recent: Outcomes) -> [Cause] {
         Hook.allCases.compactMap { hook -> Cause? in
-            let (failed, calls) = (recent[.hookFailed(hook)], recent[.hookCalled(hook)])
+            let failed = recent[.hookFailed(hook)]
+            let calls = recent[.hookCalled(hook)]
             guard failed >= NodeCauses.fewRequests, failed * 2 > calls else { return nil }
             let reason = PrintableText.of(recent.hookFailures[hook] ?? hook.rawValue)
             return Cause(.warning, "\(failed * 100 / calls) % of \(node)'s calls fail at \(reason)", see: "HookFailing")

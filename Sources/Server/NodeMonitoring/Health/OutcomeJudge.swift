@@ -67,7 +67,8 @@ package struct OutcomeJudge: Sendable {
 
     /// Ends a round. The probe only counts if there were no requests.
     package mutating func judge(isProbeLost: Bool, at now: Instant) {
-        let (hadRequests, isMostUnanswered) = (!needsProbe, unjudged.unanswered > unjudged[.served])
+        let hadRequests = !needsProbe
+        let isMostUnanswered = unjudged.unanswered > unjudged[.served]
         unjudged = Outcomes()
         isSuspect = hadRequests ? isMostUnanswered : isProbeLost
         if isSuspect {
@@ -101,6 +102,8 @@ package struct OutcomeJudge: Sendable {
 
     private mutating func comeBack(at now: Instant) {
         guard isOut else { return }
-        (isOut, lastReturn, staysOutUntil) = (false, now, .zero)
+        isOut = false
+        lastReturn = now
+        staysOutUntil = .zero
     }
 }

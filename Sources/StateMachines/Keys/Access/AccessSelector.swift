@@ -74,7 +74,8 @@ package struct AccessSelector: Equatable, Sendable {
         }
         // `%RW~*`, or `%R~*` with `%W~*`, is written as `~*`, and so has to be the same.
         if glob.matchesAll, keyPatterns.contains(where: { $0.glob == glob && $0.reads && $0.writes }) {
-            (allowsAllKeys, keyPatterns) = (true, [])
+            allowsAllKeys = true
+            keyPatterns = []
         }
     }
 

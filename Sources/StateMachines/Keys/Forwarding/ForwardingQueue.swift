@@ -34,7 +34,8 @@ package struct ForwardingQueue: Sendable {
     var isFull: Bool { byteCount >= ForwardingQueue.byteLimit }
 
     mutating func begin(stream: UInt64, _ channels: StoredChannels) {
-        (self.stream, self.channels) = (stream, channels)
+        self.stream = stream
+        self.channels = channels
     }
 
     /// Returns the message's number.
@@ -65,7 +66,8 @@ package struct ForwardingQueue: Sendable {
     /// Removes these messages. Others may stay before and between them, because their rooms are slower.
     mutating func confirm(_ numbers: [UInt64]) {
         guard let lowest = numbers.min(), let highest = numbers.max() else { return }
-        let (range, confirmed) = (position { $0 >= lowest }..<position { $0 > highest }, Set(numbers))
+        let range = position { $0 >= lowest }..<position { $0 > highest }
+        let confirmed = Set(numbers)
         var kept: [Entry] = []
         for entry in entries[range] {
             if confirmed.contains(entry.number) { byteCount -= entry.byteCount } else { kept.append(entry) }
@@ -78,7 +80,8 @@ package struct ForwardingQueue: Sendable {
 
     /// The position of the first entry whose number is high enough.
     private func position(where isHighEnough: (UInt64) -> Bool) -> Int {
-        var (low, high) = (0, entries.count)
+        var low = 0
+        var high = entries.count
         while low < high {
             let middle = (low + high) / 2
             if isHighEnough(entries[middle].number) { high = middle } else { low = middle + 1 }

@@ -68,7 +68,8 @@ package struct InvalidationStep {
         var (parser, position) = (RESPReplyParser(), 0)
         let value = reply.withUnsafeBytes { try? parser.next($0, from: &position) }
         guard let numbers = value?.elements?.compactMap(\.number), numbers.count == 2 else { return nil }
-        (completed, removedKeys) = (Int(max(0, numbers[0])), Int(numbers[1]))
+        completed = Int(max(0, numbers[0]))
+        removedKeys = Int(numbers[1])
     }
 
     static func run(_ keys: inout Keyspace, _ call: Call, _ reply: inout RESPWriter) throws(CommandError) {

@@ -103,7 +103,8 @@ package struct PendingInvalidations: Sendable {
             var queue = Queue()
             for _ in 0..<(try reader.readCount(limit: reader.remaining, "invalidations")) {
                 let invalidation = try CategoryInvalidation(from: &reader)
-                let (number, oldest) = (try reader.readVarint(), try reader.readVarint())
+                let number = try reader.readVarint()
+                let oldest = try reader.readVarint()
                 queue.append(Entry(invalidation: invalidation, number: number, oldest: oldest))
             }
             queues.append(queue)

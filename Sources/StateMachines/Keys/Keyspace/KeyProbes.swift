@@ -69,7 +69,8 @@ extension KeyPartition {
     @inline(never)
     private func begin(_ probes: inout KeyProbes, in database: Int) -> Bool {
         let table = keyspace.databases[database].objects
-        (probes.database, probes.seed) = (database, table.seed)
+        probes.database = database
+        probes.seed = table.seed
         return table.count >= KeyProbes.smallTable
     }
 }

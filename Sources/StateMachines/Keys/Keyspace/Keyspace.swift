@@ -353,14 +353,16 @@ package struct Keyspace: Sendable {
     ) {
         let known = expireIfDue(database, key)
         version &+= 1
-        let (costs, nextDeadline) = (costs, value.nextDeadline)
+        let costs = costs
+        let nextDeadline = value.nextDeadline
         var former: (bytes: Int, nextDeadline: Int64)?
         if let known { former = databases[database].measureValue(at: known, costs) }
         if nextDeadline != former?.nextDeadline ?? 0 { databases[database].hashDeadlines[key] = nextDeadline }
         if let slot = known, let former {
             keepIfLarge(database, at: slot, bytes: former.bytes)
             keyBytes += costs.value(value) - former.bytes
-            let (version, use) = (version, usedNow)
+            let version = version
+            let use = usedNow
             databases[database].objects.change(slot) { chunk, index in
                 chunk.setValue(value, at: index)
                 chunk.changeFixed(at: index) { $0.note(version: version, use) }
@@ -418,7 +420,8 @@ package struct Keyspace: Sendable {
     mutating func touch(_ database: Int, _ key: [UInt8], at slot: Int32?) {
         version &+= 1
         if let slot {
-            let (version, use) = (version, usedNow)
+            let version = version
+            let use = usedNow
             databases[database].objects.change(slot) { chunk, index in
                 chunk.changeFixed(at: index) { $0.note(version: version, use) }
             }

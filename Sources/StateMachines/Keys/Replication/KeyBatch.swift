@@ -345,7 +345,9 @@ package struct KeyBatchWriter {
         // array has a fixed cost.
         count += 1
         withUnsafeTemporaryAllocation(byteCount: 3 + 128, alignment: 1) { item in
-            (item[0], item[1], item[2]) = (KeyBatch.ItemTag.command.rawValue, UInt8(database), UInt8(ranges.count))
+            item[0] = KeyBatch.ItemTag.command.rawValue
+            item[1] = UInt8(database)
+            item[2] = UInt8(ranges.count)
             var size = 3
             for range in ranges {
                 precondition(size + range.count < item.count, "arguments do not overlap")

@@ -103,9 +103,11 @@ package struct KeyPartition: Sendable {
         // Keys never refer to old entries.
         case .ignore: copy.trim(below: index)
         case .install(let snapshot):
-            let (share, commands) = (keyspace.share, keyspace.commands)
+            let share = keyspace.share
+            let commands = keyspace.commands
             var state = try KeyPartition(partition: partition, snapshot: snapshot, share: share, commands: commands)
-            (state.copy, state.applied) = (copy, applied)
+            state.copy = copy
+            state.applied = applied
             self = state
         case .changePrimary(let seed):
             // Blocked commands of the former primary's clients must not pop any more elements.
@@ -160,7 +162,8 @@ package struct KeyPartition: Sendable {
                 let first = try reader.read(UInt64.self)
                 if seed == 0 {
                     seed = first
-                    let (time, share) = (keyspace.now, keyspace.share)
+                    let time = keyspace.now
+                    let share = keyspace.share
                     keyspace = Keyspace(seed: first, level: keyspace.level, commands: keyspace.commands)
                     keyspace.now = time
                     keyspace.share = share

@@ -112,7 +112,8 @@ extension Keyspace {
     /// Unlike `store`, this has no events, invalidates nothing, and keeps the deadline whatever the category says.
     fileprivate mutating func copyKey(_ database: Int, at place: Int32, from source: Keyspace) {
         let objects = source.databases[database].objects
-        let (key, value) = (objects.key(at: place), objects.value(at: place))
+        let key = objects.key(at: place)
+        let value = objects.value(at: place)
         let object: Object = objects[place]
         let fresh = Object(version: object.version, usedAt: object.loggedUse)
         let slot = databases[database].objects.insert(key, value, fresh)

@@ -55,7 +55,9 @@ final class ScriptEngine: @unchecked Sendable {
         guard level != self.level else { return }
         self.level = level
         (interpreter, functionInterpreter) = ScriptLibrary.interpreters(level: level)
-        (compiled, compiledBytes, last) = ([:], 0, nil)
+        compiled = [:]
+        compiledBytes = 0
+        last = nil
     }
 
     /// Limits what scripts may call from here on.

@@ -189,12 +189,14 @@ struct ScriptRun {
 
     /// Returns why a script may not call this command on keys.
     private mutating func refusal(_ commands: KeyCommands, _ row: Int) -> String? {
-        var (arity, flags) = (commands.rows[row].arity, commands.rows[row].flags)
+        var arity = commands.rows[row].arity
+        var flags = commands.rows[row].flags
         if commands.rows[row].isContainer, command.count > 1 {
             guard let subcommand = commands.records[row].subcommand(command[1]), subcommand.level <= level else {
                 return ScriptRun.unknown
             }
-            (arity, flags) = (subcommand.arity, subcommand.flags)
+            arity = subcommand.arity
+            flags = subcommand.flags
         }
         guard arity >= 0 ? command.count == arity : command.count >= -arity else { return ScriptRun.wrongCount }
         if flags.contains(.noscript) { return ScriptRun.forbidden }

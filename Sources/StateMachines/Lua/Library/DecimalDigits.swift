@@ -10,7 +10,8 @@ struct DecimalDigits {
     init(exactly value: Double) {
         let magnitude = value.magnitude
         guard magnitude > 0, magnitude.isFinite else {
-            (digits, point) = ([], 0)
+            digits = []
+            point = 0
             return
         }
         // magnitude = significand · 2^power. If the power is negative, that is significand · 5^-power / 10^-power.
@@ -58,7 +59,8 @@ struct DecimalDigits {
 
     /// The shortest digits that are parsed as the same number.
     init(shortest value: Double) {
-        (digits, point) = ([], 0)
+        digits = []
+        point = 0
         var exponent = 0
         var isFraction = false
         var text = value.magnitude.description.utf8[...]

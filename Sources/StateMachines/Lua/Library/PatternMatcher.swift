@@ -56,7 +56,8 @@ struct PatternMatcher {
                 let next = pattern[item + 1]
                 if next == UInt8(ascii: "b") {
                     guard let end = try balanced(position, item + 2) else { return nil }
-                    (position, item) = (end, item + 4)
+                    position = end
+                    item = item + 4
                     continue
                 }
                 if next == UInt8(ascii: "f") {
@@ -66,7 +67,8 @@ struct PatternMatcher {
                 }
                 if Lexer.isDigit(next) {
                     guard let end = try backReference(position, next) else { return nil }
-                    (position, item) = (end, item + 2)
+                    position = end
+                    item = item + 2
                     continue
                 }
             default: break
@@ -82,7 +84,8 @@ struct PatternMatcher {
             case "-": return try shortest(position, item, end)
             default:
                 guard matches(position, item, end) else { return nil }
-                (position, item) = (position + 1, end)
+                position = position + 1
+                item = end
             }
         }
         return position

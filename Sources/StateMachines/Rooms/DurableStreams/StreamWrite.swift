@@ -73,7 +73,8 @@ struct StreamWrite {
     /// Returns nil if the command has no producer, or is the next one of its producer.
     private func producerRefusal(_ state: PartitionState, _ slot: Int, isClosed: Bool) -> PublishOutcome? {
         guard let stamp = command.producer else { return nil }
-        let (producers, user) = (state.rooms[slot].producers, command.author.user)
+        let producers = state.rooms[slot].producers
+        let user = command.author.user
         switch producers.verdict(producer: stamp, key: [], of: user, epoch: 0, limits: state.limits) {
         case .duplicate, .duplicateUnknownOffset:
             return receipt(.unchanged, state, producers.lastSequence(ofProducer: stamp.id, of: user))
@@ -109,7 +110,9 @@ struct StreamWrite {
 
     private func record(_ stream: StreamState, in slot: Int, _ state: inout PartitionState) {
         state.rooms[slot].stream = stream
-        let (last, now, limits) = (state.rooms[slot].next - 1, state.now, state.limits)
+        let last = state.rooms[slot].next - 1
+        let now = state.now
+        let limits = state.limits
         state.rooms[slot].producers.record(
             producer: command.producer,
             key: [],
@@ -127,7 +130,8 @@ struct StreamWrite {
     private func receipt(_ verdict: StreamReceipt.Verdict, _ state: PartitionState, _ number: UInt64 = 0)
         -> PublishOutcome
     {
-        let (head, end) = (state.head(of: room), state.stream(of: room, at: state.now)?.end)
+        let head = state.head(of: room)
+        let end = state.stream(of: room, at: state.now)?.end
         let tail = Position(epoch: head.epoch, offset: end ?? head.next - 1)
         return .stream(StreamReceipt(tail: tail, producerNumber: number, verdict: verdict, isClosed: end != nil))
     }

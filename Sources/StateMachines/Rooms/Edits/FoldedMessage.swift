@@ -41,8 +41,10 @@ struct FoldedMessage: Sendable {
 
     /// - Parameter publication: a message, or the marker of an erased one.
     init(_ publication: Publication) {
-        (offset, timestamp) = (publication.offset, publication.timestamp)
-        (version, time) = (offset, timestamp)
+        offset = publication.offset
+        timestamp = publication.timestamp
+        version = offset
+        time = timestamp
         // A slice would keep the whole entry in memory.
         content = MessageBody.isChange(publication.body) ? .erased : .resident(Array(publication.body))
     }
@@ -50,7 +52,9 @@ struct FoldedMessage: Sendable {
     /// Stands in for a message of which only changes are left.
     init(lostAt offset: UInt64) {
         self.offset = offset
-        (timestamp, version, time) = (0, offset, 0)
+        timestamp = 0
+        version = offset
+        time = 0
         content = .lost
     }
 
@@ -135,7 +139,8 @@ struct FoldedMessage: Sendable {
     /// - Parameter publication: the one whose body `piece` is.
     mutating func apply(_ piece: MessageBody, of publication: Publication) {
         assert(place == nil, "a change needs the body in memory")
-        (version, time) = (publication.offset, publication.timestamp)
+        version = publication.offset
+        time = publication.timestamp
         editor = piece.change?.editor
         isGrowing = piece.change?.kind == .append
         if piece.change?.replacesTags == true { wasRetagged = true }
@@ -155,7 +160,8 @@ struct FoldedMessage: Sendable {
         if piece.change?.kind == .append, !piece.isJSON, MessageBody.isJSON(body[...]),
             var message = try? MessageBody(decoding: body[...])
         {
-            (message.payload, message.isJSON) = (bytes(of: message) ?? [], false)
+            message.payload = bytes(of: message) ?? []
+            message.isJSON = false
             if message.tags.elementsEqual(ScalarMark.emptyTags) { message.tags = [] }
             body = message.encoded()
         }
@@ -165,7 +171,8 @@ struct FoldedMessage: Sendable {
         }
         if piece.change?.kind != .append {
             guard var message = try? MessageBody(decoding: body[...]) else { return }
-            (message.payload, message.isJSON) = (piece.payload, piece.isJSON)
+            message.payload = piece.payload
+            message.isJSON = piece.isJSON
             body = message.encoded()
         } else if !piece.isJSON {
             body.append(contentsOf: piece.payload)

@@ -88,7 +88,8 @@ struct FoldedRoom: Sendable {
 
     /// Applies retention. The limit on bytes spares the last message.
     mutating func trim(to policy: NamespacePolicy, horizon: Timestamp) {
-        let (countMax, bytesMax) = (policy.retentionCount, policy.retentionBytes)
+        let countMax = policy.retentionCount
+        let bytesMax = policy.retentionBytes
         while let time = oldestTime {
             let isTooMany = countMax > 0 && UInt64(count) > countMax
             let isTooLarge = bytesMax > 0 && UInt64(resident.bodyBytes + spilled.bodyBytes) > bytesMax && count > 1
@@ -238,7 +239,8 @@ struct FoldedRoom: Sendable {
             departed.append(try reader.readVarint())
         }
         if format >= PartitionFormat.spill {
-            let (start, length) = (try reader.readVarint(), try reader.readVarint())
+            let start = try reader.readVarint()
+            let length = try reader.readVarint()
             guard start <= next, length <= next - start else { throw .malformed("unfolded offsets") }
             unfolded = length > 0 ? start..<(start + length) : nil
             arriving = try reader.readBytes(limit: reader.remaining, "part of a message")

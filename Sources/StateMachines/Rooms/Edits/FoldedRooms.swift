@@ -60,7 +60,9 @@ struct FoldedRooms: Sendable {
             return (room.resident.oldest?.time, room.unfolded == nil, room.isEmpty)
         }
         let room = measure(&rooms[slot, default: FoldedRoom(after: floor)])
-        (residentMemory, spilledMemory, spilledLogBytes) = (resident, spilled, logged)
+        residentMemory = resident
+        spilledMemory = spilled
+        spilledLogBytes = logged
         if let time = room.time { oldest.set(slot, to: time, rank: UInt32(slot)) } else { oldest.remove(slot) }
         if room.isComplete { incomplete.remove(slot) } else { incomplete.set(slot, to: UInt64(slot)) }
         if room.isEmpty { rooms[slot] = nil }

@@ -67,7 +67,8 @@ extension PartitionState {
         {
             adopt(PartitionFormat.editor)
         }
-        let (policy, horizon) = (rooms[slot].policy, rooms[slot].horizon(at: now))
+        let policy = rooms[slot].policy
+        let horizon = rooms[slot].horizon(at: now)
         let loaded = folds.loaded?.body
         folds.change(slot, after: publication.offset - 1) {
             $0.add(publication, loaded: loaded)
@@ -88,7 +89,8 @@ extension PartitionState {
     /// so clearing and deleting a room need no rules of their own.
     mutating func expireFolds(in slot: Int) -> Timestamp {
         guard !folds.isEmpty, folds[slot] != nil else { return .max }
-        let (policy, horizon) = (rooms[slot].policy, rooms[slot].horizon(at: now))
+        let policy = rooms[slot].policy
+        let horizon = rooms[slot].horizon(at: now)
         if rooms[slot].first == rooms[slot].next {
             folds.remove(slot)
         } else {

@@ -64,7 +64,9 @@ package struct SpillRecord: Sendable {
         case 0: purpose = .eviction
         case 1: purpose = .relocation
         case 2:
-            let (start, stop, end) = (try reader.readVarint(), try reader.readVarint(), try reader.readVarint())
+            let start = try reader.readVarint()
+            let stop = try reader.readVarint()
+            let end = try reader.readVarint()
             guard start < end, end <= stop else { throw .malformed("replayed offsets") }
             purpose = .replay(unfolded: start..<stop, end: end, erasures: try reader.readVarint())
             versions = start..<end

@@ -127,7 +127,8 @@ package struct ErasureLedger: Sendable {
     }
 
     private mutating func derivePending() {
-        (hidden, pendingBytes) = ([:], 0)
+        hidden = [:]
+        pendingBytes = 0
         for row in firstPending..<records.count {
             let record = records[row]
             notePending(record)
@@ -168,7 +169,9 @@ package struct ErasureLedger: Sendable {
 
     /// The erasures that an older state of the partition may lack.
     package func records(after state: PartitionState) -> [ErasureRecord] {
-        let (first, known, time) = (count - UInt64(records.count) + 1, state.erasures.count, state.now)
+        let first = count - UInt64(records.count) + 1
+        let known = state.erasures.count
+        let time = state.now
         // After a loss of writes, numbers are used again.
         let rows = records.indices.filter { first + UInt64($0) > known || records[$0].before > time + 1 }
         return rows.map { records[$0] }

@@ -59,7 +59,10 @@ package struct ErasureRecord: Equatable, Sendable {
     var hidesBelow: UInt64 = 0
 
     package init(room: RoomName, scope: ErasureScope, epochs: [UInt64], before: Timestamp = .max) {
-        (self.room, self.scope, self.epochs, self.before) = (room, scope, epochs, before)
+        self.room = room
+        self.scope = scope
+        self.epochs = epochs
+        self.before = before
     }
 
     package var isOfUser: Bool { if case .user = scope { true } else { false } }

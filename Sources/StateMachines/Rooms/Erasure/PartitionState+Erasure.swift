@@ -12,7 +12,8 @@ extension PartitionState {
     ///
     /// - Parameter epoch: one of the room's `epochs`, or 0 for any.
     package func outcome(ofErasing scope: ErasureScope, in room: RoomName, epoch: UInt64) -> PublishOutcome {
-        let (end, record) = (head(of: room), makeRecord(scope, in: room))
+        let end = head(of: room)
+        let record = makeRecord(scope, in: room)
         var last = end.next - 1
         if epoch != 0, epoch != end.epoch {
             guard record.epochs.contains(epoch) else { return .changeRefused(.wrongEpoch) }
@@ -59,7 +60,8 @@ extension PartitionState {
     }
 
     private func makeRecord(_ scope: ErasureScope, in room: RoomName) -> ErasureRecord {
-        let (before, next) = (now.later(by: 0), head(of: room).next)
+        let before = now.later(by: 0)
+        let next = head(of: room).next
         var reached = scope
         switch scope {
         case .user: return ErasureRecord(room: RoomName([UInt8]()), scope: scope, epochs: [], before: before)

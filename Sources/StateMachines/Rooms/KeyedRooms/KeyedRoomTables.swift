@@ -48,7 +48,8 @@ struct KeyedRoomTables: Sendable {
 
     /// Sets or removes the row with the publication's key, and returns whether the room has any rows afterwards.
     mutating func apply(_ publication: Publication, timeToLive: UInt64, in slot: Int) -> Bool {
-        let (offset, timestamp) = (publication.offset, publication.timestamp)
+        let offset = publication.offset
+        let timestamp = publication.timestamp
         let isPostponed = publication.body.withUnsafeBytes {
             postpone($0, offset: offset, timestamp: timestamp, timeToLive: timeToLive, in: slot)
         }
@@ -111,7 +112,8 @@ struct KeyedRoomTables: Sendable {
 
     private mutating func change(_ slot: Int, _ body: (inout KeyedTable) -> Void) {
         func growth(of table: inout KeyedTable) -> (keys: Int, bytes: Int) {
-            let (keys, bytes) = (table.count, table.byteCount)
+            let keys = table.count
+            let bytes = table.byteCount
             body(&table)
             return (table.count - keys, table.byteCount - bytes)
         }

@@ -73,7 +73,8 @@ package struct KeyedTable: Sendable {
                 next = Array(last)
                 return false
             }
-            (seen, last) = (seen + 1, own)
+            seen = seen + 1
+            last = own
             if !hasExpired(row, at: time) { publications.append(publication(row, in: block)) }
             return true
         }
@@ -97,7 +98,8 @@ package struct KeyedTable: Sendable {
         }
         while block < blocks.count {
             for index in first..<blocks[block].count where !visit(block, blocks[block][index]) { return }
-            (block, first) = (block + 1, 0)
+            block = block + 1
+            first = 0
         }
     }
 
@@ -270,7 +272,8 @@ package struct KeyedTable: Sendable {
             guard rowCount == 0 || rows[last].lexicographicallyPrecedes(rows[row.key]) else {
                 throw .malformed("table")
             }
-            (last, start) = (row.key, row.whole.upperBound)
+            last = row.key
+            start = row.whole.upperBound
             rowCount += 1
             byteCount += row.body.count
             if row.offset <= cleared.upTo { cleared.count += 1 }

@@ -29,7 +29,8 @@ struct NewRow: Sendable {
             var rest = number
             while rest >= 0x80 {
                 memory[end] = UInt8(truncatingIfNeeded: rest) | 0x80
-                (rest, end) = (rest >> 7, end + 1)
+                rest = rest >> 7
+                end = end + 1
             }
             memory[end] = UInt8(rest)
             end += 1

@@ -27,7 +27,10 @@ package struct TableQuery: Hashable, Sendable {
 
     package init(room: RoomName, only key: [UInt8]) {
         self.room = room.compacted()
-        (self.key, isSingle, limit, bytes) = (key, true, 1, 0)
+        self.key = key
+        isSingle = true
+        limit = 1
+        bytes = 0
     }
 
     package func encode(into writer: inout ByteWriter) {

@@ -49,7 +49,8 @@ struct TableRow {
             guard let count = try? reader.readVarint(), let body = try? reader.readRaw(count: Int(count)),
                 let offset = try? reader.readVarint()
             else { preconditionFailure("rows are checked when they enter a table") }
-            (bodyBytes, self.offset) = (body.count, offset)
+            bodyBytes = body.count
+            self.offset = offset
         }
     }
 

@@ -42,7 +42,8 @@ package struct LogSweep: Sendable {
     package init?(_ state: PartitionState, at time: Timestamp) {
         self.time = time
         if let spilled = state.folds.logStart, spilled.index < state.logStarts.first?.key ?? .max {
-            (index, clock) = (spilled.index, spilled.clock)
+            index = spilled.index
+            clock = spilled.clock
             start = index
             return
         }

@@ -19,7 +19,8 @@ package struct MissingMessages: Sendable {
         var place: Place { Place(offset: offset, time: time) }
 
         init(_ publication: Publication) {
-            (offset, time) = (publication.offset, publication.timestamp)
+            offset = publication.offset
+            time = publication.timestamp
             // Ignore the time to live, because a restored message only gets what was left of it.
             var message = try? MessageBody(decoding: publication.body)
             message?.timeToLive = 0

@@ -62,7 +62,8 @@ package struct OutboxCreation: Equatable, Sendable {
     /// Whether a change of the columns may have turned `earlier` into this. It can move the time to another zone, and
     /// round or truncate it.
     package func isMigration(of earlier: OutboxCreation) -> Bool {
-        let (old, new) = (earlier.columns, columns)
+        let old = earlier.columns
+        let new = columns
         guard old.types != new.types || old.table == new.table && old.revision != new.revision else { return false }
         if let fingerprint, let other = earlier.fingerprint, fingerprint != other { return false }
         guard old.ofTime != new.ofTime, !hasOriginalTime else { return microseconds == earlier.microseconds }

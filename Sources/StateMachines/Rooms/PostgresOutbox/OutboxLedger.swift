@@ -24,7 +24,8 @@ struct OutboxLedger: Sendable {
         /// Every receipt is from a read before the batch's, so its row was committed by then. If the row is below the
         /// floor, it has been deleted, and the fence keeps older reads from presenting it again.
         mutating func begin(_ stamp: OutboxStamp) {
-            (batch, steps) = (stamp.batch, 0)
+            batch = stamp.batch
+            steps = 0
             guard lowest < stamp.floor else { return }
             receipts = receipts.filter { $0.key.id >= stamp.floor }
             creations = creations.filter { $0.key.row >= stamp.floor }

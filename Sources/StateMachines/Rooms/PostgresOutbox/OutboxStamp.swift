@@ -28,7 +28,11 @@ package struct OutboxStamp: Equatable, Sendable {
     package var creation: OutboxCreation?
 
     package init(outbox: UInt64, claim: UInt64, batch: UInt64, floor: Int64, _ action: Action) {
-        (self.outbox, self.claim, self.batch, self.floor, self.action) = (outbox, claim, batch, floor, action)
+        self.outbox = outbox
+        self.claim = claim
+        self.batch = batch
+        self.floor = floor
+        self.action = action
     }
 
     static func isEncoded(in command: UnsafeRawBufferPointer) -> Bool { command.first == tag }

@@ -21,7 +21,9 @@ extension PartitionState {
     /// Continues from the source's state, whose messages are now at other indexes of another log.
     private mutating func install(_ snapshot: [UInt8]) throws(DecodeError) {
         var state = try PartitionState(partition: partition, snapshot: snapshot, tailBytesMax: tails.limit)
-        let (map, end, floor) = (copy.map, applied, state.logFloor)
+        let map = copy.map
+        let end = applied
+        let floor = state.logFloor
         func local(_ index: LogIndex) -> LogIndex { map.firstCommand(from: index) ?? end }
         state.rejected.removeAll { $0.index < floor }
         for row in state.rejected.indices { state.rejected[row].index = local(state.rejected[row].index) }
@@ -34,7 +36,9 @@ extension PartitionState {
         }
         state.folds.renumberEntries(local)
         copy.inheritSeeds(of: state.copy)
-        (state.copy, state.applied, state.roomVisits) = (copy, applied, roomVisits)
+        state.copy = copy
+        state.applied = applied
+        state.roomVisits = roomVisits
         let localFloor = state.logFloor
         state.erasures.relocate(to: end, floor: localFloor)
         self = state

@@ -46,7 +46,8 @@ extension PartitionState {
     @discardableResult
     mutating func clearMessages(of slot: Int) -> UInt64 {
         let next = rooms[slot].next
-        let (count, retained) = (next - rooms[slot].first, rooms[slot].retainedBytes)
+        let count = next - rooms[slot].first
+        let retained = rooms[slot].retainedBytes
         rooms[slot].skip(to: next)
         noteRetained(slot, before: retained)
         noteLogStart(slot)
@@ -149,7 +150,8 @@ extension PartitionState {
     /// is local to the owner, and not part of the replicated state.
     package mutating func takeRelease(at time: Timestamp) -> Release? {
         schedule.takeDue(at: time).map { row in
-            let (key, body) = (row.message.idempotencyKey[...], row.message.body[...])
+            let key = row.message.idempotencyKey[...]
+            let body = row.message.body[...]
             let command = PublishCommand(room: row.room, idempotencyKey: key, body: body, author: row.message.author)
             return Release(id: row.message.id, serial: row.serial, command: command)
         }

@@ -224,7 +224,8 @@ extension PartitionState {
             room.producers = try ProducerRegistry(from: &reader, withUsers: hasIdentity)
             for _ in 0..<(try reader.readCount(limit: PartitionState.cursorsPerRoom, "cursors")) {
                 let consumer = try reader.readBytes(limit: ConsumerName.limit, "consumer")
-                let (offset, lastTime) = (try reader.readVarint(), try reader.readVarint())
+                let offset = try reader.readVarint()
+                let lastTime = try reader.readVarint()
                 let flags = version == 1 ? 0 : try reader.readByte()
                 room.cursors.append(
                     RoomCursors.Cursor(

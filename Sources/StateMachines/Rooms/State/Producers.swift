@@ -153,7 +153,9 @@ struct ProducerRegistry: Sendable {
                 "a producer's publish is appended once"
             )
             if stamp.epoch != generation { ring.removeAll() }
-            (generation, lastSequence, lastTime) = (stamp.epoch, stamp.sequence, now)
+            generation = stamp.epoch
+            lastSequence = stamp.sequence
+            lastTime = now
             ring.append(offset)
             if ring.count > ProducerRegistry.ringSize { ring.removeFirst() }
         }

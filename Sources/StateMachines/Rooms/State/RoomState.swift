@@ -178,7 +178,8 @@ extension PartitionState {
         mutating func skip(to offset: UInt64) {
             anchors.removeAll()
             index = MessageIndex()
-            (first, next) = (offset, offset)
+            first = offset
+            next = offset
         }
 
         private func runAnchors(of run: MovedRoom.Run, index: LogIndex, ordinal: UInt32) -> [Anchor] {
@@ -224,7 +225,9 @@ extension PartitionState {
         /// remove whole runs.
         @inline(__always)
         func firstRetained(at now: Timestamp) -> UInt64 {
-            let (count, size, time) = (policy.retentionCount, policy.retentionBytes, policy.retentionMilliseconds)
+            let count = policy.retentionCount
+            let size = policy.retentionBytes
+            let time = policy.retentionMilliseconds
             if time > 0, lastTime + time < now { return next }
             let floor = count > 0 && next > count ? max(first, next - count) : first
             let run = lastLaterRun {
@@ -237,7 +240,8 @@ extension PartitionState {
         @inline(__always)
         private func lastLaterRun(where isPassed: (Anchor) -> Bool) -> Anchor? {
             guard anchors.count > 1, isPassed(anchors[1]) else { return nil }
-            var (low, high) = (1, anchors.count)
+            var low = 1
+            var high = anchors.count
             while high - low > 1 {
                 // Only a held room has enough runs beyond its retention to make a binary search worthwhile.
                 let probe = isHeld ? (low + high) / 2 : low + 1

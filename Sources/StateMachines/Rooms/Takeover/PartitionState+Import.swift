@@ -30,7 +30,8 @@ extension PartitionState {
     private mutating func merge(_ part: RoomPart, into slot: Int, index: LogIndex, ordinal: UInt32) {
         let retained = rooms[slot].retainedBytes
         let start = rooms[slot].anchors.first
-        let (epoch, next) = (rooms[slot].epoch, rooms[slot].next)
+        let epoch = rooms[slot].epoch
+        let next = rooms[slot].next
         tails.removeAll(of: slot)
         if part.epoch != rooms[slot].epoch {
             rooms[slot].epoch = part.epoch

@@ -108,7 +108,9 @@ package struct RoomPart: Equatable, Sendable {
         epoch = try reader.read()
         first = try reader.readVarint()
         guard epoch != 0, (1..<(1 << 39)).contains(first) else { throw .malformed("part of a room") }
-        (publications, cursors, keys) = ([], [], [])
+        publications = []
+        cursors = []
+        keys = []
         for row in 0..<(try reader.readCount(limit: reader.remaining, "messages")) {
             let time = try reader.readVarint()
             let count = try reader.readCount(limit: reader.remaining, "message")

@@ -54,7 +54,8 @@ package struct BackupCoverage: Sendable {
 
     package mutating func add(_ span: BackupSpan) {
         if span.earliest > earliest { (earliest, hasWholeLog) = (span.earliest, span.hasWholeLog) }
-        (latest, isOfPrimary) = (max(latest, span.latest), span.isOfPrimary)
+        latest = max(latest, span.latest)
+        isOfPrimary = span.isOfPrimary
         if let last = ranges.last, earliest <= last.upperBound {
             ranges[ranges.count - 1] = last.lowerBound...latest
         } else if isOfPrimary {

@@ -20,7 +20,8 @@ package struct SealPacer {
         }
         sealedAt = nil
         guard isOverTarget, now >= restUntil else { return false }
-        (sealedAt, restUntil) = (now, now + SealPacer.shortestRest)
+        sealedAt = now
+        restUntil = now + SealPacer.shortestRest
         return true
     }
 }

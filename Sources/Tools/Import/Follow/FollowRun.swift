@@ -40,7 +40,9 @@ final class FollowRun {
         _ stop: ImportStop,
         _ report: FollowReport
     ) throws(FollowFailure) {
-        (self.endpoints, self.stop, self.report) = (endpoints, stop, report)
+        self.endpoints = endpoints
+        self.stop = stop
+        self.report = report
         source = try FollowSource.connect(endpoints)
         target = try FollowTarget(endpoint, replaces: replaces)
     }
@@ -116,7 +118,9 @@ final class FollowRun {
     // MARK: Passes
 
     private func beginPass() throws(FollowFailure) {
-        (changed, functions, lastChange) = (ChangedKeys(), nil, ImportClock.now)
+        changed = ChangedKeys()
+        functions = nil
+        lastChange = ImportClock.now
         let own = try source.client.keyCounts().keys.sorted()
         databases.formUnion(own + (try target.keyCounts().keys))
         pass = .copying(own, cursor: "0")

@@ -85,7 +85,8 @@ struct BackupCommand: AsyncParsableCommand {
         func run() async throws {
             var job = BackupJob(to: to, command: toCommand, keys: keyOptions.source, version: BuildInfo.version)
             (job.since, job.interval, job.metricsFile) = (since, interval, metricsFile)
-            (job.keep, job.keepDaily) = (keep, keepDaily)
+            job.keep = keep
+            job.keepDaily = keepDaily
             guard job.isDirectory || (keep == nil && keepDaily == nil && since != "last") else {
                 throw ValidationError(
                     "--keep, --keep-daily and --since last need --to DIR, a directory that exists or an S3 prefix"

@@ -72,7 +72,9 @@ struct EraseCommand: AsyncParsableCommand {
         if let user { job.subject = .user(user) }
         if let room, let offset { job.subject = .message(room: room, offset: offset, epoch: epoch) }
         if let room, all { job.subject = .room(room) }
-        (job.isDryRun, job.isJSON, job.timeout) = (dryRun, json, Interval.seconds(UInt64(timeout)))
+        job.isDryRun = dryRun
+        job.isJSON = json
+        job.timeout = Interval.seconds(UInt64(timeout))
         job.ignoresOtherRegion = thisRegion
         if let standby {
             var options = configurationOptions

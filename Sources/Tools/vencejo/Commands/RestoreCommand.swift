@@ -94,9 +94,15 @@ struct RestoreCommand: AsyncParsableCommand {
     func run() async throws {
         let configuration = try configurationOptions.load(for: isBeside ? .command : .node)
         var job = RestoreJob(files: files, keys: keyOptions.source, host: InProcessNode())
-        (job.until, job.isJSON) = (until.flatMap(UTCText.parse), json)
-        (job.rooms, job.keys, job.replaces, job.token) = (rooms, keys, replace, token)
-        (job.isDrill, job.workFolder, job.metricsFile) = (drill, work, metricsFile)
+        job.until = until.flatMap(UTCText.parse)
+        job.isJSON = json
+        job.rooms = rooms
+        job.keys = keys
+        job.replaces = replace
+        job.token = token
+        job.isDrill = drill
+        job.workFolder = work
+        job.metricsFile = metricsFile
         job.changesKeyPartitions = changeKeyPartitions
         do {
             if isBeside {

@@ -23,7 +23,9 @@ actor TracePrinter {
     private(set) var isStopped = false
 
     init(nodes: [String], duration: String, json: Bool) {
-        (self.nodes, self.duration, self.json) = (nodes, duration, json)
+        self.nodes = nodes
+        self.duration = duration
+        self.json = json
     }
 
     func stop() { isStopped = true }

@@ -22,7 +22,9 @@ struct StatefulSet {
         guard let host = environment["KUBERNETES_SERVICE_HOST"],
             let port = environment["KUBERNETES_SERVICE_PORT"].flatMap({ UInt16($0) })
         else { return nil }
-        (self.name, self.host, self.port) = (name, host, Int(port))
+        self.name = name
+        self.host = host
+        self.port = Int(port)
     }
 
     func scale() async -> PodStop.Scale {

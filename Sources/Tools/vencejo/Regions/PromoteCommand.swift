@@ -77,7 +77,8 @@ struct PromoteCommand: AsyncParsableCommand {
                 _ = try await AnyNode.post(force ? "/promote?force=true" : "/promote", configurationOptions)
             }
             outcome.generation = try await awaitWrites(configuration, after: before.report).generation
-            (outcome.promoted, outcome.milliseconds) = (!wasPrimary, (MonotonicClock.now() - began).milliseconds)
+            outcome.promoted = !wasPrimary
+            outcome.milliseconds = (MonotonicClock.now() - began).milliseconds
             describe(outcome)
         }
         if json { Output.line(AdminJSON.encode(outcome)) }

@@ -53,8 +53,12 @@ struct InitCommand: AsyncParsableCommand {
 
     func run() async throws {
         var plan = ClusterPlan(try Machine.parse(hosts))
-        (plan.name, plan.origins, plan.proxies, plan.serverNames) = (name, origin, proxy, serverName)
-        (plan.configurationDirectory, plan.dataDirectory) = (configDir, dataDir)
+        plan.name = name
+        plan.origins = origin
+        plan.proxies = proxy
+        plan.serverNames = serverName
+        plan.configurationDirectory = configDir
+        plan.dataDirectory = dataDir
         if certificatesOnly {
             try ClusterFiles.issueCertificates(plan, in: to)
             return list(plan, "new certificates")

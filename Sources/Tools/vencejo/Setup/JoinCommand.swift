@@ -27,7 +27,8 @@ struct JoinCommand: ParsableCommand {
         let configuration = try configurationOptions.load(for: .node)
         let node = try target.node(of: configuration)
         let addresses = try seeds(for: node, configuration)
-        let (path, owner) = (node.dataDirectory, DirectoryOwner(of: node.dataDirectory))
+        let path = node.dataDirectory
+        let owner = DirectoryOwner(of: node.dataDirectory)
         do {
             try DirectoryTree.make(path)
             guard let directory = VacantDirectory(path) else { throw Occupied(path: path) }

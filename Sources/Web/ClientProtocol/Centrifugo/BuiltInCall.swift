@@ -27,21 +27,26 @@ package struct BuiltInCall: Equatable, Sendable {
         switch name {
         case "vencejo.publish":
             let request = try ServerAPI.decodePublish(data, limits: limits)
-            (channel, action) = (request.channel, .publish(request))
+            channel = request.channel
+            action = .publish(request)
         case "vencejo.map_publish", "vencejo.map_remove":
             let (request, mode) = try TableCall.readChange(data, limits, isRemoval: name == "vencejo.map_remove")
-            (channel, action) = (request.channel, .change(request, mode))
+            channel = request.channel
+            action = .change(request, mode)
         case "vencejo.message_edit", "vencejo.message_append", "vencejo.message_remove":
             let kind = ChangeTarget.Kind(rawValue: String(name.dropFirst("vencejo.message_".count))) ?? .edit
             let request = try PublishRequest.readChange(kind, data, limits)
-            (channel, action) = (request.channel, .publish(request))
+            channel = request.channel
+            action = .publish(request)
         case "vencejo.history":
             var request = try ServerAPI.decodeHistory(data, limits)
             request.isCall = true
-            (channel, action) = (request.channel, .history(request))
+            channel = request.channel
+            action = .history(request)
         case "vencejo.presence":
             let member = try ServerAPI.decodeMemberData(data, limits: limits)
-            (channel, action) = (member.channel, .describeMember(member.data))
+            channel = member.channel
+            action = .describeMember(member.data)
         case "vencejo.ack", "vencejo.nack":
             (channel, action) = try BuiltInCall.readAcknowledgement(data, limits, isNegative: name == "vencejo.nack")
         default: return nil

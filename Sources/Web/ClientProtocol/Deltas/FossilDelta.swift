@@ -48,7 +48,8 @@ package enum FossilDelta {
             insert(target[written..<start], into: &out)
             append(end - start, "@", to: &out)
             append(start + shift, ",", to: &out)
-            (position, written) = (end, end)
+            position = end
+            written = end
         }
         insert(target[written..<target.count], into: &out)
         append(checksum(target), ";", to: &out)

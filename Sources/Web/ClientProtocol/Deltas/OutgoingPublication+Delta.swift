@@ -18,7 +18,8 @@ extension OutgoingPublication {
     package func carrying(_ delta: [UInt8]?, as format: ClientFormat) -> OutgoingPublication {
         var result = self
         result.data = delta?[...] ?? document(as: format)
-        (result.form, result.isDelta) = (.text, delta != nil)
+        result.form = .text
+        result.isDelta = delta != nil
         return result
     }
 }

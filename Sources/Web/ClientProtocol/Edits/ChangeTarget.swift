@@ -52,7 +52,8 @@ extension PublishRequest {
         // A piece of binary data may happen to be valid JSON. `auto` differs from `value` only in what `/ws` shows of a
         // message, and would put its mark into the tags.
         payload.assign(to: &request, kind == .append || limits.base64JSON == .text ? .text : .value)
-        (request.channel, request.target) = (channel, target)
+        request.channel = channel
+        request.target = target
         return request
     }
 }

@@ -186,7 +186,8 @@ private struct SessionFields {
         case "recover_since":
             var position = StreamPosition()
             let isPresent = try reader.object { (reader, name) throws(JSONError) in try position.member(name, &reader) }
-            (subscription.request.recover, subscription.request.position) = (isPresent, position)
+            subscription.request.recover = isPresent
+            subscription.request.position = position
         case "whitelist":
             var spared: Set<[UInt8]> = []
             try reader.list(limit: 1000) { (reader) throws(JSONError) in spared.insert(Array(try reader.text())) }

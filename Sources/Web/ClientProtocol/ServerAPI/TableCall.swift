@@ -33,7 +33,8 @@ extension TableCall {
         switch method {
         case .mapPublish, .mapRemove:
             let (request, mode) = try TableCall.readChange(body, limits, isRemoval: method == .mapRemove)
-            (channel, action) = (request.channel, .change(request, mode))
+            channel = request.channel
+            action = .change(request, mode)
         case .mapReadState:
             var page = MapRequest()
             var key: [UInt8] = []
@@ -96,7 +97,8 @@ extension TableCall {
             default: try request.member(name, &reader, limits)
             }
         }
-        (request.channel, request.isRemoval) = (channel, isRemoval)
+        request.channel = channel
+        request.isRemoval = isRemoval
         guard request.key?.isEmpty == false else { throw BodyRefusal(isJSON: true, message: "key must be \(keyForm)") }
         payload.assign(to: &request, limits.base64JSON)
         guard isRemoval || payload.problem == nil else {

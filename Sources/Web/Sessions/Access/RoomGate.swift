@@ -326,7 +326,8 @@ final class RoomGate {
         _ done: @escaping (Result<Reviewed, RoomRefusal>) -> Void
     ) {
         var question = HookRequest(caller: caller, room: request.room, data: message.data)
-        (question.key, question.isRemoval) = (message.key ?? [], message.isRemoval)
+        question.key = message.key ?? []
+        question.isRemoval = message.isRemoval
         question.target = message.target
         question.trace = traceTags(of: message)
         backends.call(hook, question) { [self] answer in

@@ -108,7 +108,8 @@ struct SessionGate {
         -> AccessRequest
     {
         var request = AccessRequest(session.identity, operation, in: room)
-        (request.grant, request.isFromSession) = (grant, true)
+        request.grant = grant
+        request.isFromSession = true
         switch operation {
         // The grant for a current subscription covers these too.
         case .read, .presence: if hasGrant(for: room) { request.grant = .token }
@@ -179,7 +180,8 @@ struct SessionGate {
     @inline(__always)
     private func borrowAllowance() -> PublishAllowance {
         var allowance = session.extras.hasGateState ? session.extras.gate.allowance : PublishAllowance()
-        (allowance.isOfSession, allowance.admission) = (true, nil)
+        allowance.isOfSession = true
+        allowance.admission = nil
         return allowance
     }
 

@@ -574,7 +574,9 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
                 var options = SubscribeOptions()
                 options.timeout = .endless
                 var renewed = membership
-                (renewed.pending, renewed.room, renewed.isPromised) = (CentrifugoSession.connectTag, -1, false)
+                renewed.pending = CentrifugoSession.connectTag
+                renewed.room = -1
+                renewed.isPromised = false
                 return join(renewed, options)
             }
             // The client has to reconnect with its positions.

@@ -16,7 +16,8 @@ struct EncodedPages {
     mutating func result(_ page: TablePage, of kind: MapRequest.Kind, as format: ClientFormat) -> [UInt8] {
         shared(.table(page, kind), format) {
             var result = SubscribeResult()
-            (result.epoch, result.offset) = (page.position.epoch, page.position.offset)
+            result.epoch = page.position.epoch
+            result.offset = page.position.offset
             let rows = page.publications.map { EncodedPublication.outgoing($0, isStored: kind == .keys, id: []) }
             result.map = MapResult(kind, .state, state: rows, next: page.next)
             return ReplyEncoder.encode(result, as: format)

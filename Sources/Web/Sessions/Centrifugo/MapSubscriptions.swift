@@ -137,16 +137,20 @@ final class MapSubscriptions: CommandHandler {
         var result = ClientProtocol.SubscribeResult()
         result.publications = changes.map { EncodedPublication.outgoing($0, isStored: false, id: []) }
         if let last = changes.last, last.offset < map.position.offset {
-            (result.epoch, result.offset, result.map) = (epoch, last.offset, MapResult(map.kind, .stream))
+            result.epoch = epoch
+            result.offset = last.offset
+            result.map = MapResult(map.kind, .stream)
         } else {
             var membership = session.membership(map.channel, for: 0, isServerSide: false)
-            (membership.pending, membership.map) = (nil, map.kind)
+            membership.pending = nil
+            membership.map = map.kind
             session.admit(&membership, by: grant)
             forgetGrant(for: map.channel)
             session.memberships.append(membership)
             map.followers.insert(session.id)
             result.timeToLive = session.expiry.timeToLive(of: membership)
-            (result.expires, result.map) = (result.timeToLive > 0, MapResult(map.kind, .live))
+            result.expires = result.timeToLive > 0
+            result.map = MapResult(map.kind, .live)
         }
         session.sendRequested { ReplyEncoder.appendSubscribe(id: id, result, as: format, to: &$0) }
     }

@@ -154,7 +154,8 @@ struct SubscribeCommands: CommandHandler {
             }
             if membership.map == .keys {
                 // The SDK only passes the table that it has read to the application if `recovered` is false.
-                (answer.recovered, answer.wasRecovering) = (membership.recovers, membership.recovers)
+                answer.recovered = membership.recovers
+                answer.wasRecovering = membership.recovers
                 answer.map = MapResult(.keys, .live)
             }
             if let gap = success.gap {

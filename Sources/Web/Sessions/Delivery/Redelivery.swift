@@ -45,7 +45,9 @@ struct Redelivery {
     /// - Parameter failed: how often earlier subscriptions have failed to process the message after `offset`.
     init(_ rules: RedeliveryRules, after offset: UInt64, failed: Int = 0) {
         self.rules = rules
-        (settled, handed, attempts) = (offset, offset, failed + 1)
+        settled = offset
+        handed = offset
+        attempts = failed + 1
         // The hub withholds such a message, so its dead letter is due immediately.
         if failed >= rules.lastAttempt { (handed, attempts, due, hasDisconnected) = (offset + 1, failed, .zero, true) }
     }
@@ -80,7 +82,11 @@ struct Redelivery {
     mutating func settle(upTo offset: UInt64, at now: Instant, byConsumer: Bool = true) {
         guard offset > settled else { return }
         if byConsumer { hasProgressed = true }
-        (settled, attempts, nackReason, request, hasDisconnected) = (offset, 1, nil, nil, false)
+        settled = offset
+        attempts = 1
+        nackReason = nil
+        request = nil
+        hasDisconnected = false
         due = handed > settled ? now + backoff : .distantFuture
     }
 

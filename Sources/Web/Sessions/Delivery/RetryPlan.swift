@@ -52,7 +52,9 @@ struct RetryPlan {
     /// The first batch was accepted, or its only event has become a dead letter.
     mutating func finishBatch() {
         _ = batches.popLast()
-        (failures, nextAttempt, isSplit) = (0, .zero, !batches.isEmpty)
+        failures = 0
+        nextAttempt = .zero
+        isSplit = !batches.isEmpty
     }
 
     /// Records the failure of the first batch, and returns whether to give up on it.

@@ -262,7 +262,11 @@ package final class RoomForwarder {
         edge.broker.closeSession(closed)
         edge.calledBroker()
         waiting.prepend(contentsOf: active.sorted(by: RoomName.precedes))
-        (sources, active, open, retries, deadLetters) = ([:], [], [], [], nil)
+        sources = [:]
+        active = []
+        open = []
+        retries = []
+        deadLetters = nil
         (isBusy, nextStart) = (false, edge.now + RoomForwarder.restartPause)
         plan = RetryPlan(attempts: settings.attempts)
     }
@@ -451,7 +455,8 @@ package final class RoomForwarder {
             return sendOpen(in: session)
         }
         guard let retry else { return }
-        (isBusy, isDeadLetterTurn) = (true, false)
+        isBusy = true
+        isDeadLetterTurn = false
         edge.rooms.table(
             token(.deadLetters, session),
             RoomPass(exempt: .webhook, deadLetterRoom),
@@ -523,7 +528,8 @@ package final class RoomForwarder {
         JSONWriter.append(text: reason, to: &tags)
         var letter = MessageBody(payload: event.json[...], tags: (tags + [UInt8(ascii: "}")])[...])
         // Row keys sort in publish order. A dead letter that a previous owner has written is not written again.
-        let (time, offset) = (String(event.timestamp), String(event.offset))
+        let time = String(event.timestamp)
+        let offset = String(event.offset)
         var key = Array("\(time)-\(String(repeating: "0", count: 20 - offset.count))\(offset)".utf8)
         // The rooms of a prefix can have messages with the same time and offset.
         if settings.room == nil { key += [UInt8(ascii: "-")] + event.id }

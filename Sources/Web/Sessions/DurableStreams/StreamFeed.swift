@@ -173,7 +173,8 @@ final class StreamFeed {
     /// The stream may have changed.
     func wake() {
         wakeUps += 1
-        (tail, needsRetry) = (nil, false)
+        tail = nil
+        needsRetry = false
         guard !parked.isEmpty else { return }
         let groups = Dictionary(grouping: parked.values, by: \.offset)
         parked = [:]

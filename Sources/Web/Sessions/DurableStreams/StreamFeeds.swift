@@ -35,7 +35,8 @@ final class StreamFeeds {
 
     private func closeIfIdle(_ feed: StreamFeed) {
         guard feed.isIdle else { return }
-        (byRoom[feed.room], bySession[feed.session]) = (nil, nil)
+        byRoom[feed.room] = nil
+        bySession[feed.session] = nil
         feed.close()
     }
 

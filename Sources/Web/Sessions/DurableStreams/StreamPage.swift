@@ -79,7 +79,8 @@ final class StreamPage {
             if let notice = message.notice(at: publication.offset) {
                 // Text and bytes have no place for it.
                 guard isJSON else { continue }
-                (message.payload, message.isJSON) = (notice, true)
+                message.payload = notice
+                message.isJSON = true
             }
             if isJSON {
                 if !ends.isEmpty { body.append(UInt8(ascii: ",")) }
@@ -98,8 +99,13 @@ final class StreamPage {
             ends.append((publication.offset, body.count - withheld))
         }
         if isJSON { body.append(UInt8(ascii: "]")) } else { body.removeLast(body.count - (ends.last?.index ?? 0)) }
-        (self.charset, self.boundary, self.nextBoundary) = (charset, boundary, nextBoundary)
-        (self.status, self.body, self.ends, self.isPerishable) = (status, body, ends, isPerishable)
+        self.charset = charset
+        self.boundary = boundary
+        self.nextBoundary = nextBoundary
+        self.status = status
+        self.body = body
+        self.ends = ends
+        self.isPerishable = isPerishable
         publications = history.publications.prefix { [last] in $0.offset <= last }
         let next = Position(epoch: history.epoch, offset: last)
         range = StreamRange(

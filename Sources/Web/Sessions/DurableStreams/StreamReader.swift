@@ -46,7 +46,8 @@ final class StreamReader: HeldRequest, ListedClient {
         self.request = request
         self.query = query
         self.pass = pass
-        (identity, listedID) = (caller.identity, caller.client)
+        identity = caller.identity
+        listedID = caller.client
         self.grant = grant
         self.isPublic = isPublic
         offset = query.offset
@@ -64,7 +65,8 @@ final class StreamReader: HeldRequest, ListedClient {
             isWindingUp = edge.isDraining
             let details = grant?.details ?? identity.details[room] ?? RoomDetails()
             if let entered = edge.streams.members.enter(pass, as: identity, client: listedID, details: details) {
-                (member, listedID) = (entered.session, entered.client)
+                member = entered.session
+                listedID = entered.client
             }
             hold()
         }
@@ -286,7 +288,8 @@ final class StreamReader: HeldRequest, ListedClient {
     func isIn(_ room: RoomName) -> Bool { room == self.room }
 
     func describe(in record: inout ConnectionRecord) {
-        (record.dialect, record.transport) = ("streams", StreamEndpoint.transport)
+        record.dialect = "streams"
+        record.transport = StreamEndpoint.transport
         record.rooms = [Array(room.bytes)]
     }
 }

@@ -13,7 +13,8 @@ extension PublishRequest {
         case .append: body.change = MessageChange(.append, of: target.offset)
         case .remove:
             body.change = MessageChange(.remove, of: target.offset)
-            (body.payload, body.isJSON) = (ArraySlice("null".utf8), true)
+            body.payload = ArraySlice("null".utf8)
+            body.isJSON = true
         }
         body.change?.editor = author.user == .backend ? .backend : .sender
         if target.replacesTags {

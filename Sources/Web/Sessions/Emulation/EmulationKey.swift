@@ -14,7 +14,9 @@ package struct EmulationKey: Sendable {
     /// Creates a key with 128 random bits.
     init(for link: SessionLink) {
         let context = link.connection.edge.context
-        (node, shard, slot) = (context.configuration.node, context.configuration.shard, link.id.slot)
+        node = context.configuration.node
+        shard = context.configuration.shard
+        slot = link.id.slot
         var text: [UInt8] = []
         for part in [node.rawValue, UInt64(shard), UInt64(slot)] {
             EpochText.append(part, to: &text)

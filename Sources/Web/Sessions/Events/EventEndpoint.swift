@@ -45,7 +45,8 @@ struct EventEndpoint {
 
     /// Returns nil after refusing a request with invalid parameters.
     private init?(_ request: HTTPRequest, _ cache: EventStamp.Cache) {
-        (self.request, self.cache) = (request, cache)
+        self.request = request
+        self.cache = cache
         let head = request.head
         do throws(HTTPError) {
             var seen: Set<RoomName> = []

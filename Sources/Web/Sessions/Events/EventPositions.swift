@@ -58,7 +58,8 @@ struct EventPositions: Equatable {
     func index(of room: HubRoomID) -> Int? { entries.firstIndex { $0.room == room } }
 
     mutating func set(_ index: Int, room: HubRoomID, position: Position?) {
-        (entries[index].room, entries[index].position) = (room, position)
+        entries[index].room = room
+        entries[index].position = position
     }
 
     /// Returns false if the frame changes no position.

@@ -113,7 +113,9 @@ class EventSession: ClientSession, SessionProtocol {
             return close(.insufficientState)
         }
         var renewed = membership
-        (renewed.pending, renewed.room, renewed.stay) = (UInt64(index), -1, .none)
+        renewed.pending = UInt64(index)
+        renewed.room = -1
+        renewed.stay = .none
         join(renewed, options(at: index))
     }
 

@@ -53,7 +53,9 @@ final class EventStamp: OutputStamp {
             return cache.bytes
         }
         guard dispatcher.delivery.count(of: list) * idSize <= EventStamp.growthLimit else { return nil }
-        (cache.turn, cache.list, cache.before) = (dispatcher.turn, list, isAnnounced ? positions : nil)
+        cache.turn = dispatcher.turn
+        cache.list = list
+        cache.before = isAnnounced ? positions : nil
         cache.bytes = dispatcher.delivery.frames(of: list).flatMap { stamp($0) }
         cache.after = positions
         return cache.bytes

@@ -41,7 +41,8 @@ final class FilteredSubscriptions: CommandHandler {
     /// Call it with each ping.
     func renewAging() {
         let before = skipping
-        (skipping, renewals) = ([:], [:])
+        skipping = [:]
+        renewals = [:]
         var aging: [RoomName] = []
         for membership in session.memberships {
             let (room, name) = (membership.room, membership.name)

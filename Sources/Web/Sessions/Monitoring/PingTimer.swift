@@ -30,6 +30,7 @@ struct PingTimer {
         if let last = lastRoundTrip {
             statistics.jitter.add(Interval(nanoseconds: UInt64(max(last, roundTrip) - min(last, roundTrip)) * 1000))
         }
-        (sentAt, lastRoundTrip) = (.distantFuture, roundTrip)
+        sentAt = .distantFuture
+        lastRoundTrip = roundTrip
     }
 }

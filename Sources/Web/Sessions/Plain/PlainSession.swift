@@ -178,7 +178,8 @@ final class PlainSession: ClientSession, SessionProtocol {
         _ decision: Result<RoomGrant?, RoomRefusal>
     ) {
         let failure: ClientError?
-        var (takesOver, stay) = (false, Membership.Stay.none)
+        var takesOver = false
+        var stay = Membership.Stay.none
         if case .failure(let refusal) = decision {
             failure = refusal.error
         } else if let row = memberships.firstIndex(where: { $0.name == name }) {
@@ -235,7 +236,8 @@ final class PlainSession: ClientSession, SessionProtocol {
             return join(membership.name, Number.given, isServerSide: membership.isServerSide)
         }
         var renewed = membership
-        (renewed.pending, renewed.room) = (Number.given, -1)
+        renewed.pending = Number.given
+        renewed.room = -1
         join(renewed, SubscribeOptions(timeout: .endless))
     }
 

@@ -72,7 +72,8 @@ final class RosterMap {
             for change in applied { changeBytes += change.body.count }
             while changeBytes > RosterMap.changeBytesMax { changeBytes -= changes.removeFirst().body.count }
         } else {
-            (changes, changeBytes) = ([], 0)
+            changes = []
+            changeBytes = 0
         }
         isComplete = true
         return applied

@@ -34,7 +34,8 @@ final class RosterMaps {
             epoch: context.loop.randomNumber() | 1,
             at: context.now
         )
-        (bySerial[map.serial], byChannel[map.channel]) = (map, map)
+        bySerial[map.serial] = map
+        byChannel[map.channel] = map
         context.calledBroker()
         return map
     }
@@ -56,7 +57,8 @@ final class RosterMaps {
         for map in bySerial.values.sorted(by: { $0.serial < $1.serial }) {
             answerWaiters(of: map)
             guard map.isUnused(at: context.now) else { continue }
-            (bySerial[map.serial], byChannel[map.channel]) = (nil, nil)
+            bySerial[map.serial] = nil
+            byChannel[map.channel] = nil
             context.broker.unfollowRoster(map.serial)
             context.calledBroker()
         }

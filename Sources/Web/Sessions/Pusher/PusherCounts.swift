@@ -55,7 +55,8 @@ final class PusherCounts {
                 serial: context.rooms.followRoster(RoomPass(exempt: .followUp, room)),
                 now: context.now
             )
-        (byRoom[room], bySerial[channel.serial]) = (channel, channel)
+        byRoom[room] = channel
+        bySerial[channel.serial] = channel
         channel.listeners[session.id] = 0
         context.calledBroker()
     }
@@ -64,7 +65,8 @@ final class PusherCounts {
         guard let channel = byRoom[room] else { return }
         channel.listeners[session] = nil
         guard channel.listeners.isEmpty else { return }
-        (byRoom[room], bySerial[channel.serial]) = (nil, nil)
+        byRoom[room] = nil
+        bySerial[channel.serial] = nil
         changed.remove(channel.serial)
         context.broker.unfollowRoster(channel.serial)
         context.calledBroker()

@@ -158,7 +158,8 @@ package final class PusherOccupancy {
 
     /// Adds the app's events to a message of the room, where they also last in a dead letter. Nil if it has none.
     private func annotate(_ message: ArraySlice<UInt8>, at offset: UInt64) -> ArraySlice<UInt8>? {
-        var (prefixes, ofChange) = ([prefix], [PusherWebhookEvent]())
+        var prefixes = [prefix]
+        var ofChange = [PusherWebhookEvent]()
         if case .changing(let change) = state, offset <= change.offset {
             prefixes += change.formerRows.map(\.prefix)
             if offset == change.offset { ofChange = change.events }

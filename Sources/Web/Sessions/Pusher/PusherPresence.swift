@@ -53,7 +53,8 @@ final class PusherPresence {
         context.broker.enter(session.id, room: room, as: member, watches: false)
         let channel =
             byRoom[room] ?? Channel(name, room, serial: context.rooms.followRoster(RoomPass(exempt: .followUp, room)))
-        (byRoom[room], bySerial[channel.serial]) = (channel, channel)
+        byRoom[room] = channel
+        bySerial[channel.serial] = channel
         if channel.listeners[session.id] == nil { channel.newcomers[socketID] = (session.id, user.id) }
         context.calledBroker()
     }
@@ -62,7 +63,8 @@ final class PusherPresence {
         guard let channel = byRoom[room] else { return }
         (channel.newcomers[session.connectionID[...]], channel.listeners[session.id]) = (nil, nil)
         guard channel.newcomers.isEmpty, channel.listeners.isEmpty else { return }
-        (byRoom[room], bySerial[channel.serial]) = (nil, nil)
+        byRoom[room] = nil
+        bySerial[channel.serial] = nil
         context.broker.unfollowRoster(channel.serial)
         context.calledBroker()
     }

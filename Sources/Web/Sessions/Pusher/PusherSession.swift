@@ -127,13 +127,16 @@ final class PusherSession: ClientSession, SessionProtocol {
             throw PusherError("this connection is signed in as another user; reconnect to change")
         }
         var claims = TokenClaims()
-        (claims.user, claims.info, claims.issued) = (app.qualified(user: signed.id), signed.info, openedAt)
+        claims.user = app.qualified(user: signed.id)
+        claims.info = signed.info
+        claims.issued = openedAt
         // Subscriptions that the login has allowed must not outlive it.
         claims.end = identity.end
         guard mayBecome(Identity(claims)) else { return }
         if user == nil, identity.isAuthenticated { formerName = identity.user }
         authenticate(claims)
-        (user, login) = (signed, nil)
+        user = signed
+        login = nil
         send(message: PusherMessage.signedIn(userData: userData))
     }
 
@@ -487,7 +490,9 @@ final class PusherSession: ClientSession, SessionProtocol {
             return close(.forceReconnect)
         }
         var renewed = membership
-        (renewed.pending, renewed.room, renewed.stay) = (edge.nextRequestNumber(), -1, .none)
+        renewed.pending = edge.nextRequestNumber()
+        renewed.room = -1
+        renewed.stay = .none
         join(renewed, SubscribeOptions(timeout: .endless))
     }
 
@@ -518,7 +523,8 @@ final class PusherSession: ClientSession, SessionProtocol {
                 return PusherWebhookFeed.visitCost * subscriptions.count
             }
         }
-        (subscriptions, login) = ([:], nil)
+        subscriptions = [:]
+        login = nil
     }
 }
 

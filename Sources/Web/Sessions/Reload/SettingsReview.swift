@@ -129,7 +129,8 @@ struct SettingsReview {
                 guard case .keep = access else { return access }
             }
         }
-        let (old, new) = (former[row], namespaces[namespaces.row(of: room)])
+        let old = former[row]
+        let new = namespaces[namespaces.row(of: room)]
         guard old !== new else { return .keep }
         let usesDeltas =
             membership.wantsDeltas || (session.extras.outputStamp as? DeltaStamp)?.covers(membership.room) == true
@@ -159,7 +160,8 @@ struct SettingsReview {
         var changed: [(row: Int, old: NamespaceRules)] = []
         for row in session.memberships.indices {
             let membership = session.memberships[row]
-            let (verdict, namespace) = (verdict(on: membership, of: session), namespaces.row(of: membership.name))
+            let verdict = verdict(on: membership, of: session)
+            let namespace = namespaces.row(of: membership.name)
             let old = former[membership.namespace]
             session.memberships[row].namespace = namespace
             if case .keep = verdict {
@@ -178,7 +180,8 @@ struct SettingsReview {
     private func update(_ row: Int, of session: ClientSession, from old: NamespaceRules) {
         session.reportIfWanted(row)
         let membership = session.memberships[row]
-        let (before, now) = (old.presence, namespaces[membership.namespace].presence)
+        let before = old.presence
+        let now = namespaces[membership.namespace].presence
         // Members that a room no longer needs stay until they leave, since Pusher's subscription counts use them too.
         if membership.room >= 0, before != now, before.hasMembers || now.hasMembers {
             session.presenceChanged(in: membership)

@@ -8,9 +8,11 @@ struct APIKey {
 
     init?(_ head: HTTPRequestHead) {
         if let own = head.fields.first("x-api-key"), !own.isEmpty {
-            (value, isCentrifugo) = (own, false)
+            value = own
+            isCentrifugo = false
         } else if let given = head.credentials("apikey") {
-            (value, isCentrifugo) = (given, true)
+            value = given
+            isCentrifugo = true
         } else {
             return nil
         }

@@ -14,7 +14,9 @@ final class Applicant: ListedClient {
         guard let client = request.client, request.head.method == .get || request.awaitsHook, !request.isHeld else {
             return nil
         }
-        (identity, listedID, self.request) = (client.identity, client.id, request)
+        identity = client.identity
+        listedID = client.id
+        self.request = request
     }
 
     func turnAway(_ disconnect: Disconnect) {

@@ -134,7 +134,8 @@ struct SessionCallHandler {
         var record = ConnectionRecord()
         record.client = client.listedID
         record.user = client.identity.user
-        (record.node, record.shard) = (context.configuration.nodeName, context.configuration.shard)
+        record.node = context.configuration.nodeName
+        record.shard = context.configuration.shard
         record.address = client.identity.address
         record.info = client.identity.info
         record.roles = client.identity.roles

@@ -24,7 +24,9 @@ package final class PublishTracer: PublishObserver {
     private var caller: (token: RequestToken, client: TracedClient)?
 
     init(_ recorder: TraceRecorder, broker: any SessionBroker, findClient: @escaping (SessionID) -> TracedClient?) {
-        (self.recorder, self.broker, self.findClient) = (recorder, broker, findClient)
+        self.recorder = recorder
+        self.broker = broker
+        self.findClient = findClient
     }
 
     /// Names the sender of the next request, for HTTP callers, whose sessions have no identity.
@@ -119,7 +121,8 @@ struct PublishVerdict {
             take(outcome, at: time())
         case .published(let token, .failure(let error)), .received(let token, .failure(let error)):
             self.token = token
-            (step, detail) = (.refused, error.clientError.message)
+            step = .refused
+            detail = error.clientError.message
         case .received(let token, .success(let count)):
             self.token = token
             detail = "receivers: \(count)"
@@ -131,15 +134,26 @@ struct PublishVerdict {
         let duplicate = "duplicate of an earlier publish, not delivered again"
         switch outcome {
         case .appended(let place): position = place
-        case .duplicate(let place): (step, detail, position) = (.dropped, duplicate, place)
-        case .duplicateUnknownOffset: (step, detail) = (.dropped, duplicate)
+        case .duplicate(let place):
+            step = .dropped
+            detail = duplicate
+            position = place
+        case .duplicateUnknownOffset:
+            step = .dropped
+            detail = duplicate
         case .scheduled(let due): detail = "scheduled, due in \(due - min(due, time)) ms"
         case .removed, .erasureFinished: break
-        case .unmet: (step, detail) = (.refused, "a condition on the row key does not hold")
+        case .unmet:
+            step = .refused
+            detail = "a condition on the row key does not hold"
         case .stream(let receipt) where receipt.verdict == .applied: break
-        case .stream(let receipt) where receipt.verdict == .unchanged: (step, detail) = (.dropped, duplicate)
+        case .stream(let receipt) where receipt.verdict == .unchanged:
+            step = .dropped
+            detail = duplicate
         case .stream(let receipt): (step, detail) = (.refused, "the stream rejects the write: \(receipt.verdict)")
-        default: (step, detail) = (.refused, outcome.clientError.message)
+        default:
+            step = .refused
+            detail = outcome.clientError.message
         }
     }
 }

@@ -31,7 +31,9 @@ package final class SpanTracer: PublishObserver {
     ) {
         self.isPrimary = isPrimary
         context = edge.context
-        (self.sink, self.ratio, self.hasOwners) = (sink, ratio, hasOwners)
+        self.sink = sink
+        self.ratio = ratio
+        self.hasOwners = hasOwners
     }
 
     package func willPublish(_ body: ArraySlice<UInt8>, to room: RoomName, _ token: RequestToken, isAnswered: Bool) {
@@ -92,7 +94,8 @@ package final class SpanTracer: PublishObserver {
 
     private func finish(_ span: Span, at time: Timestamp? = nil) {
         var span = span
-        (span.id, span.end) = (context.loop.randomNumber() | 1, time ?? context.loop.wall)
+        span.id = context.loop.randomNumber() | 1
+        span.end = time ?? context.loop.wall
         span.numbers["vencejo.shard"] = context.configuration.shard
         // The nodes of both regions may have the same names.
         if !isPrimary() { span.texts["vencejo.region"] = "standby" }

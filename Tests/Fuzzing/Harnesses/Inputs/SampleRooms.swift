@@ -6,7 +6,8 @@ enum SampleRooms {
     static let id = PartitionID(3)
 
     static func partition(level: UInt16) throws -> PartitionState {
-        var (state, effects) = (PartitionState(partition: id), [PartitionState.Effect]())
+        var state = PartitionState(partition: id)
+        var effects = [PartitionState.Effect]()
         func apply(_ fill: (inout RoomEntryWriter) -> Void) throws {
             var entry = RoomEntryWriter(timestamp: 1_700_000_000_000 + state.applied)
             fill(&entry)
@@ -27,7 +28,8 @@ enum SampleRooms {
     }
 
     private static func commands(level: UInt16) -> [[UInt8]] {
-        let (room, body) = (RoomName("a"), MessageBody(payload: [49]).encoded())
+        let room = RoomName("a")
+        let body = MessageBody(payload: [49]).encoded()
         let producer = ProducerStamp(id: [112], epoch: 0, sequence: 0)
         let publishes = [
             PublishCommand(room: room, producer: producer, body: body[...]).encoded(),

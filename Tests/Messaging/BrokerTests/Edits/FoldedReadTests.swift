@@ -55,7 +55,8 @@ private final class FoldingClient {
                 .history(_, _, .failure(let error)):
                 errors.append(error)
             case .subscribed(_, _, .success(let result)):
-                (roomID, position) = (result.room, Position(epoch: result.epoch, offset: result.offset))
+                roomID = result.room
+                position = Position(epoch: result.epoch, offset: result.offset)
                 if result.gap != nil { gaps += 1 }
                 take(result.publications)
             case .history(_, _, .success(let page)): pages.append(page.publications.map(\.offset))
@@ -96,7 +97,8 @@ private final class FoldingClient {
             settings.hub.namespaces = NamespaceTable([policy])
             settings.hub.historyLimit = 2
             settings.foldedBytesPerPartition = memory
-            (settings.featureLevel, settings.agreedFeatureLevel) = (level, level)
+            settings.featureLevel = level
+            settings.agreedFeatureLevel = level
         }
         cluster.run(milliseconds: 2000)
         return cluster

@@ -142,7 +142,9 @@ import Testing
 
     @Test func `a flood is measured, reported and answered with a move, and its end is reported too`() throws {
         let cluster = try MiniCluster(partitions: 6) {
-            ($0.loadRule.hotRate, $0.loadRule.hotAfter, $0.loadRule.autoBalance) = (60, .seconds(1), true)
+            $0.loadRule.hotRate = 60
+            $0.loadRule.hotAfter = .seconds(1)
+            $0.loadRule.autoBalance = true
         }
         cluster.run(milliseconds: 5000)
         let (number, leader) = (try #require(cluster.owner(of: "be:hot")), try #require(cluster.controlLeader))

@@ -59,7 +59,8 @@ import Testing
         cluster.run(milliseconds: 200)
         for node in [one, other] {
             var state = try state(cluster, at: node)
-            #expect(!state.hasUnflushedRows && !cluster.broker(node).hasPostponed)
+            #expect(!state.hasUnflushedRows)
+            #expect(!cluster.broker(node).hasPostponed)
             #expect(state.table(of: TableTests.room).count > 100)
         }
     }
@@ -111,7 +112,8 @@ import Testing
     )
     func vacatedDelay(ownerDies: Bool) throws {
         let (cluster, owner, one, other) = try start {
-            ($0.lifecycleRoom, $0.vacatedDelay) = (TableTests.room, .seconds(2))
+            $0.lifecycleRoom = TableTests.room
+            $0.vacatedDelay = .seconds(2)
         }
         report("+ann chat", "-ann chat", to: cluster, at: one)
         cluster.run(milliseconds: 1000)
@@ -131,7 +133,8 @@ import Testing
     @Test("an idle owner stays awake to report a vacated room on time")
     func vacatedWhileIdle() throws {
         let (cluster, owner, one, _) = try start {
-            ($0.lifecycleRoom, $0.vacatedDelay) = (TableTests.room, .seconds(12))
+            $0.lifecycleRoom = TableTests.room
+            $0.vacatedDelay = .seconds(12)
         }
         cluster.skipsIdleTicks = true
         cluster.announceLevels([1: 4, 2: 4, 3: 4])

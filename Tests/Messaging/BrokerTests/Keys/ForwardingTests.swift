@@ -73,7 +73,8 @@ struct ForwardingTests {
         MiniClient.deliver(scene.cluster, scene.clients)
         #expect(commands.map(client.reply).sorted() == counts(upTo: 12).map { ":\($0)\r\n" }.sorted())
         let announced = client.received[other]?.map(\.text) ?? []
-        #expect(!announced.isEmpty && Set(announced).count == announced.count)
+        #expect(!announced.isEmpty)
+        #expect(Set(announced).count == announced.count)
         #expect(scene.cluster.texts(in: room) == counts(upTo: 12))
         let states = try scene.followers.map { try keys(of: scene.cluster.broker($0)) }
         #expect(states[0].keyspace.messages.count == 0 && states[0].digest == states[1].digest)
@@ -100,7 +101,8 @@ struct ForwardingTests {
         cluster.run(milliseconds: 30_000)
         for number in 1...3 {
             let row = try #require(cluster.broker(number).keyPurgeProgress.first)
-            #expect(row.purged == 1 && row.erasures == 7)
+            #expect(row.purged == 1)
+            #expect(row.erasures == 7)
             let log: [UInt8] = cluster.log(number, scene.group).flatMap(\.data)
             #expect(!String(decoding: log, as: UTF8.self).contains("card-1"))
         }
@@ -150,7 +152,8 @@ struct ForwardingTests {
             if case .publish(let stream) = message { stream.partition == partition } else { false }
         }
         let replies = (0..<3).map { _ in scene.send("\(ForwardingTests.script) \(room) \(other)") }
-        #expect(replies[0]() == "no answer" && scene.ask("\(ForwardingTests.script) \(other)") == ":4\r\n")
+        #expect(replies[0]() == "no answer")
+        #expect(scene.ask("\(ForwardingTests.script) \(other)") == ":4\r\n")
         scene.cluster.run(milliseconds: Int(scene.cluster.broker(1).settings.requestTimeout.milliseconds) + 100)
         #expect(replies.map { $0() } == [":1\r\n", ":2\r\n", ":3\r\n"])
         #expect(scene.ask("\(ForwardingTests.script) \(room)") == ":5\r\n", "a failing room delays no reply")
@@ -219,7 +222,8 @@ struct ForwardingTests {
         #expect(pair.west.request(1, .region(.promote)) == .accepted)
         pair.run(2000)
         MiniClient.deliver(pair.east, [client])
-        #expect(pair.roles == [.standby, .primary] && commands.map(client.reply) == [":1\r\n", ":2\r\n", ":3\r\n"])
+        #expect(pair.roles == [.standby, .primary])
+        #expect(commands.map(client.reply) == [":1\r\n", ":2\r\n", ":3\r\n"])
         #expect(pair.west.texts() == counts(upTo: 3))
         pair.east.heal()
         #expect(pair.west.executeNow("\(ForwardingTests.script) room") == ":4\r\n")
@@ -236,7 +240,8 @@ struct ForwardingTests {
         for _ in 0..<2 { pair.east.executeNow("\(ForwardingTests.script) room") }
         pair.run(1000)
         pair.cut()
-        #expect(pair.west.texts() == ["1", "2"] && pair.west.request(1, .region(.forcePromote)) == .accepted)
+        #expect(pair.west.texts() == ["1", "2"])
+        #expect(pair.west.request(1, .region(.forcePromote)) == .accepted)
         pair.run(1000)
         #expect(pair.west.executeNow("\(ForwardingTests.script) room") == ":1\r\n")
         #expect(pair.west.texts() == ["1", "2", "1"])
@@ -266,7 +271,8 @@ struct ForwardingTests {
     @Test("a full queue refuses messages to stored rooms and nothing else, and is delivered after a restart")
     func fullQueue() throws {
         let cluster = try ForwardingTests.single { $0.publishesByItself = false }
-        let (count, size) = (ForwardingQueue.byteLimit >> 22, 1 << 22)
+        let count = ForwardingQueue.byteLimit >> 22
+        let size = 1 << 22
         for _ in 0..<count {
             #expect(
                 cluster.executeNow("EVAL redis.call('publish','room',string.rep(('x'):rep(4096),\(size / 4096))) 0")
@@ -320,7 +326,8 @@ struct ForwardingTests {
     @Test("below its feature level, the forwarding queue is unused and rooms keep their format")
     func olderLevel() throws {
         let scene = try KeyScene(level: FeatureLevel.keyEffects - 1)
-        #expect(scene.ask("\(ForwardingTests.script) room") == ":1\r\n" && scene.cluster.texts() == ["1"])
+        #expect(scene.ask("\(ForwardingTests.script) room") == ":1\r\n")
+        #expect(scene.cluster.texts() == ["1"])
         let broker = scene.cluster.broker(scene.owner)
         #expect(
             try keys(of: broker).keyspace.messages.lastNumber == 0 && !broker.forwardsFromKeys(to: RoomName("room"))

@@ -116,7 +116,8 @@ struct TrackingTests {
         #expect(next != owner)
         for client in clients { #expect(TrackingTests.take(client).contains("*")) }
 
-        let (cut, third) = ([1, 2, 3].filter { $0 != next }[0], [1, 2, 3].filter { $0 != next }[1])
+        let cut = [1, 2, 3].filter { $0 != next }[0]
+        let third = [1, 2, 3].filter { $0 != next }[1]
         cluster.disconnect(cut, next)
         clients[third - 1].execute("SET k 1")
         cluster.run(milliseconds: 20)
@@ -137,10 +138,12 @@ struct TrackingTests {
         let name = [UInt8](repeating: 120, count: 1 << 20)
         for number: UInt8 in 0..<7 { changes.note(name + [number]) }
         changes.note(name + [6])
-        #expect(changes.keys.count == 7 && !changes.isEverything)
+        #expect(changes.keys.count == 7)
+        #expect(!changes.isEverything)
         changes.note(name)
         changes.note([1])
-        #expect(changes == .everything && changes.keys.isEmpty)
+        #expect(changes == .everything)
+        #expect(changes.keys.isEmpty)
     }
 
     @Test("The author of an entry is known if it has one batch, and nothing after it that changes keys")

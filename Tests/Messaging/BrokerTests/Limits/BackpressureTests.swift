@@ -48,7 +48,8 @@ import Testing
 
     @Test("a relay holds messages while its link is full, and sends them in order", arguments: ["a", "be:a"])
     func relayWaits(room: String) {
-        let (publisher, reader) = (MiniClient(cluster, on: other), MiniClient(cluster, on: owner))
+        let publisher = MiniClient(cluster, on: other)
+        let reader = MiniClient(cluster, on: owner)
         reader.subscribe(room)
         run(50, reader)
         let link = fillLink(from: other, to: owner)
@@ -64,7 +65,8 @@ import Testing
 
     @Test("a node behind a full link delays nobody, and later gets its entries and its subscribers' messages")
     func slowFollower() {
-        let (publisher, reader) = (MiniClient(cluster, on: owner), MiniClient(cluster, on: other))
+        let publisher = MiniClient(cluster, on: owner)
+        let reader = MiniClient(cluster, on: other)
         reader.subscribe("a")
         run(50, reader)
         let link = fillLink(from: owner, to: other)
@@ -86,7 +88,8 @@ import Testing
         for _ in 1...3 { client.publish("a", text) }
         run(100, client)
         let link = fillLink(from: owner, to: other)
-        let (short, long) = (client.history("a", limit: 1), client.history("a", limit: 3))
+        let short = client.history("a", limit: 1)
+        let long = client.history("a", limit: 3)
         run(100, client)
         #expect(Array(client.histories.keys) == [long])
         link.value = 0
@@ -97,7 +100,8 @@ import Testing
 
     @Test("a full in-flight budget refuses publishes, and takes the node out of service only if nobody answers")
     func fullBudget() {
-        let (publisher, broker) = (MiniClient(cluster, on: other), cluster.broker(other))
+        let publisher = MiniClient(cluster, on: other)
+        let broker = cluster.broker(other)
         var sent = 0
         cluster.isLost = { _, _, message in
             guard case .publish(let stream) = message else { return false }
@@ -107,13 +111,15 @@ import Testing
         for _ in 1...50 { publisher.publish("a", text) }
         run(1000, publisher)
         #expect(publisher.published.values.count { $0 == .failure(.busy) } == 10)
-        #expect(broker.hub.isBackedUp && broker.status().readiness == .ready)
+        #expect(broker.hub.isBackedUp)
+        #expect(broker.status().readiness == .ready)
         run(11_000, publisher)
         #expect(broker.status().readiness == .stuck)
         #expect(sent < 60, "each retry has only the first commands")
         cluster.isLost = { _, _, _ in false }
         run(3000, publisher)
-        #expect(!broker.hub.isBackedUp && broker.status().readiness == .ready)
+        #expect(!broker.hub.isBackedUp)
+        #expect(broker.status().readiness == .ready)
     }
 
     @Test("stored publishes continue while messages for subscribers fill all links")
@@ -128,7 +134,8 @@ import Testing
 
     @Test("best-effort publishes cross a saturated link in order, one window per round trip")
     func bestEffortTrickles() {
-        let (publisher, reader) = (MiniClient(cluster, on: other), MiniClient(cluster, on: owner))
+        let publisher = MiniClient(cluster, on: other)
+        let reader = MiniClient(cluster, on: owner)
         reader.subscribe("be:a")
         run(50, reader)
         fillLink(from: other, to: owner).value = cluster.broker(other).settings.link.publications
@@ -192,7 +199,8 @@ import Testing
     @Test("a large reply to a blocked command counts against the link's limits")
     func largeServedReply() throws {
         let keyOwner = try #require(cluster.keyOwner())
-        let (waiter, pusher) = (MiniClient(cluster, on: keyOwner % 3 + 1), MiniClient(cluster, on: keyOwner))
+        let waiter = MiniClient(cluster, on: keyOwner % 3 + 1)
+        let pusher = MiniClient(cluster, on: keyOwner)
         waiter.execute("BLPOP list 0", waits: true)
         run(100, waiter)
         fillLink(from: keyOwner, to: waiter.number).value = 0

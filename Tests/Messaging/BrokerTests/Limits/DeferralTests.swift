@@ -28,7 +28,8 @@ struct DeferralTests {
     func busyRooms(interval: Int) throws {
         let cluster = try MiniCluster(nodes: 3, partitions: 1)
         cluster.run(milliseconds: 1000)
-        let (client, group) = (MiniClient(cluster, on: 1), GroupID(partition: PartitionID(0)))
+        let client = MiniClient(cluster, on: 1)
+        let group = GroupID(partition: PartitionID(0))
         var emptyAppends = 0
         cluster.change = { _, message in
             guard case .raft(group, let raft) = message, case .append(let request) = raft.body else { return }
@@ -41,7 +42,8 @@ struct DeferralTests {
         }
         let whileBusy = emptyAppends
         cluster.run(milliseconds: 110 - interval)
-        #expect(whileBusy < 20 && emptyAppends == whileBusy + 2)
+        #expect(whileBusy < 20)
+        #expect(emptyAppends == whileBusy + 2)
         #expect(Set((1...3).map { cluster.broker($0).raftNode(group)?.appliedIndex }).count == 1)
     }
 
@@ -71,10 +73,12 @@ struct DeferralTests {
         scene.cluster.settle(times: 1)
         let next = client.execute("STRLEN key", isReadOnly: false)
         for _ in 0..<10 where !owner.hasPostponed { scene.cluster.settle(times: 1) }
-        #expect(owner.hasPostponed && applyLag() == 1)
+        #expect(owner.hasPostponed)
+        #expect(applyLag() == 1)
         #expect(owner.raftNode(scene.group).map { $0.stableIndex - $0.commitIndex } == 1)
         scene.cluster.settle(times: 1)
-        #expect(!owner.hasPostponed && applyLag() == 0)
+        #expect(!owner.hasPostponed)
+        #expect(applyLag() == 0)
         scene.cluster.settle()
         MiniClient.deliver(scene.cluster, scene.clients)
         #expect([client.reply(long), client.reply(next)] == ["+OK\r\n", ":3000\r\n"])
@@ -88,7 +92,8 @@ struct DeferralTests {
             scene.cluster.hold(scene.followers[silent])
             let reply = scene.send("INCR key")
             scene.cluster.run(milliseconds: 10)
-            #expect(reply() == ":2\r\n" && scene.ask("INCR key") == ":3\r\n")
+            #expect(reply() == ":2\r\n")
+            #expect(scene.ask("INCR key") == ":3\r\n")
         }
     }
 

@@ -24,7 +24,8 @@ import Testing
         func run(ticks: Int, _ offered: [RoomPriority: Int], under pressure: Pressure = .calm, inFlight: Int? = nil)
             -> (admitted: [RoomPriority: Int], delay: Int)
         {
-            var (admitted, longest) = (offered.mapValues { _ in 0 }, 0)
+            var admitted = offered.mapValues { _ in 0 }
+            var longest = 0
             for _ in 0..<ticks {
                 for (priority, count) in offered {
                     let room = RoomName("\(priority)")
@@ -54,7 +55,8 @@ import Testing
         model.run(ticks: 200, load)
         let (admitted, delay) = model.run(ticks: 500, load)
         #expect(admitted[.critical] == 2 && admitted[.normal] == 8 && admitted[.low]! >= 33, "\(admitted)")
-        #expect(delay < 100 && model.shedder.limited == [.low])
+        #expect(delay < 100)
+        #expect(model.shedder.limited == [.low])
         model.run(ticks: 250, [.low: 20])
         #expect(model.shedder.limited.isEmpty)
     }
@@ -83,7 +85,8 @@ import Testing
             model.run(ticks: 30, [.low: 50])
             model.run(ticks: ticks, [.low: 50], under: .mild, inFlight: inFlight)
         }
-        #expect((model.shedder.rejected > 0) == cuts && model.shedder.limited == [.low])
+        #expect((model.shedder.rejected > 0) == cuts)
+        #expect(model.shedder.limited == [.low])
     }
 
     @Test("the window grows while it is full without pressure, and shrinks otherwise")
@@ -91,7 +94,8 @@ import Testing
         let model = Model()
         for (pressure, inFlight) in [(Pressure.mild, 256), (.calm, 0)] {
             model.run(ticks: 300, [:], inFlight: 256)
-            #expect(model.shedder.lowPriorityWindow == 256 && model.shedder.limited.isEmpty)
+            #expect(model.shedder.lowPriorityWindow == 256)
+            #expect(model.shedder.limited.isEmpty)
             model.run(ticks: 30, [:], under: pressure, inFlight: inFlight)
             #expect(model.shedder.lowPriorityWindow == 64)
         }
@@ -101,7 +105,8 @@ import Testing
     func exempt() {
         let model = Model([.normal, .low])
         for tick in 0..<100 { model.run(ticks: 1, [.normal: 50, .low: tick % 10 / 9], under: .severe) }
-        #expect(model.shedder.limited.isEmpty && model.shedder.isEnabled)
+        #expect(model.shedder.limited.isEmpty)
+        #expect(model.shedder.isEnabled)
         #expect(!Model([.normal]).shedder.isEnabled)
     }
 
@@ -113,7 +118,8 @@ import Testing
             let admissions = (0..<200).map { _ in shedder.admit(RoomName("low"), bytes: 1) }
             let firstPaused = admissions.firstIndex { $0.mustPause }
             #expect(firstPaused == limit - 1)
-            #expect(!shedder.admit(RoomName("normal"), bytes: 1).isRejected && shedder.rejected == 200)
+            #expect(!shedder.admit(RoomName("normal"), bytes: 1).isRejected)
+            #expect(shedder.rejected == 200)
         }
     }
 

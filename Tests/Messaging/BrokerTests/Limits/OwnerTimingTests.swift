@@ -32,7 +32,8 @@ import Testing
     }
 
     @Test func `a snapshot is due at its bytes, after half as many if it failed, and after a second of effort`() {
-        let (saver, half) = (SnapshotSaver(owner.replica, lastIndex: 0, context), context.settings.snapshotBytes / 2)
+        let saver = SnapshotSaver(owner.replica, lastIndex: 0, context)
+        let half = context.settings.snapshotBytes / 2
         let steps: [(Int, Int, Bool)] = [
             (2 * half - 1, 0, false), (1, 0, true), (half - 1, 0, false), (1, 0, true), (0, 3_999_999, false),
             (0, 1, true), (0, 1, false),
@@ -49,7 +50,8 @@ import Testing
     @Test func `a rewrite waits for its delay and for disk space, and one that left the log as it was is repeated`() {
         MiniClient(cluster, on: 1).perform(.erase(RoomName("room"), .messages([1]), epoch: 0))
         cluster.settle()
-        var (state, plan) = (owner.state, RewriteSchedule())
+        var state = owner.state
+        var plan = RewriteSchedule()
         let steps: [(UInt64, Bool, String)] = [
             (0, false, "idle"), (1999, false, "idle"), (1, true, "idle"), (0, false, "sweep"), (0, false, "idle"),
             (2000, false, "sweep"),
@@ -78,7 +80,8 @@ import Testing
     {
         let receiver = FeedReceiver(owner, after: nil, peer: peer)
         receiver.tick(isDue: true)
-        let (sent, log) = (context.output.region.map(\.message), cluster.log(1, owner.replica.group))
+        let sent = context.output.region.map(\.message)
+        let log = cluster.log(1, owner.replica.group)
         let message = try #require(sent.last)
         let entry = try #require(log.last)
         guard case .pull(var pull) = message.body else { return _ = Issue.record("no pull") }
@@ -97,7 +100,8 @@ import Testing
         expectSame(receiver.lagBytes, UInt64(bytes + 100))
         for (attempt, acknowledged, repeats): (UInt64, UInt64, Int) in [(1, 0, 1), (1, 0, 0), (2, 1, 0)] {
             wait(0)
-            (pull.attempt, pull.acknowledged) = (attempt, acknowledged)
+            pull.attempt = attempt
+            pull.acknowledged = acknowledged
             sender.receive(pull)
             expectSame(context.output.region.count, repeats)
         }
@@ -121,7 +125,8 @@ import Testing
         _ = MiniClient(cluster, on: 1).history("room", limit: 9)
         cluster.settle()
         context.advance(now: context.now, wall: owner.newestTime - 500)
-        let (status, after) = (cluster.broker(1).status(), context.counters)
+        let status = cluster.broker(1).status()
+        let after = context.counters
         expectSame(after.entriesProposed, before.entriesProposed + 1)
         expectSame(after.fetches, before.fetches + 1)
         expectSame([status.sessions, Int(after.ownershipsWon)], [4, 2])

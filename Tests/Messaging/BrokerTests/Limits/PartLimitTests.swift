@@ -33,7 +33,8 @@ import Testing
     }
 
     @Test func `failures and expected readers are remembered for one to two periods`() {
-        var (failures, readers) = (RecentFailures(), ExpectedReaders())
+        var failures = RecentFailures()
+        var readers = ExpectedReaders()
         var update = CursorUpdate(room: room, consumer: [1], position: Position(epoch: 1, offset: 4))
         update.details.failures = FailedAttempts(1, at: 5)
         failures.note([update], at: .zero)
@@ -85,7 +86,8 @@ import Testing
         ]
         for (message, limit, beyond, belowLevel4) in cases {
             func sent(behind queued: Int, level: UInt16 = 4) -> PeerMessage? {
-                let (limits, size) = (LinkLimits(capacity: 64_000), message.payloadBytes)
+                let limits = LinkLimits(capacity: 64_000)
+                let size = message.payloadBytes
                 let verdict = limits.judge(message, bytes: size, behind: queued, featureLevel: level) { _ in .normal }
                 switch verdict {
                 case .send: return message
@@ -110,7 +112,8 @@ import Testing
             replies.expire(at: context.now + .seconds(seconds))
             return replies.part(for: read(batch), at: context.now + .seconds(seconds)).byteCount
         }
-        let (long, get) = (KeyOutcome.replied(Array(repeating: 0, count: 5 << 20)), read(KeyTests.batch("GET k")[...]))
+        let long = KeyOutcome.replied(Array(repeating: 0, count: 5 << 20))
+        let get = read(KeyTests.batch("GET k")[...])
         _ = replies.fit(long, of: get, token: 9, context)
         expectSame([10, 20, 31].map { fetch(parts.request, after: $0) > 1 << 20 }, [true, true, false])
         _ = replies.fit(long, of: get, token: 9, context)
@@ -122,7 +125,10 @@ import Testing
         func member(_ name: UInt8, since: Timestamp) -> PresenceMember {
             PresenceMember(client: [name], user: [], since: since)
         }
-        let (a, b, c, again) = (member(1, since: 4), member(2, since: 5), member(3, since: 6), member(2, since: 9))
+        let a = member(1, since: 4)
+        let b = member(2, since: 5)
+        let c = member(3, since: 6)
+        let again = member(2, since: 9)
         var view = PresenceView(since: 5)
         expectSame(view.take([c, a], isFirst: true, isLast: false), [])
         expectSame(view.take([b], isFirst: false, isLast: true), [.joined(b), .joined(c)])
@@ -133,7 +139,9 @@ import Testing
 
     @Test func `what a node writes about its disk survives, and peers' marks are saved at shutdown`() throws {
         var record = DirectoryRecord(lock: FileBirth(inode: 1, time: 2), boot: [3])
-        (record.cluster, record.founded, record.membersVersion) = (ClusterID(high: 0, low: 4), 5, 6)
+        record.cluster = ClusterID(high: 0, low: 4)
+        record.founded = 5
+        record.membersVersion = 6
         record.noteCleanShutdown()
         expectSame(try DirectoryRecord(decoding: record.encoded), record)
         var copy = SurvivingReplica(group: .control, memberships: [], commit: 1, lastIndex: 2, lastTerm: 3, term: 4)

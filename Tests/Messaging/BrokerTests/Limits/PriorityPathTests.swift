@@ -68,7 +68,8 @@ import Testing
         #expect(scene.status(scene.owner).bottlenecks == (delay > 0 ? [.link] : []))
         link.value = 0
         scene.run(3200)
-        #expect(scene.status(scene.other).limited.isEmpty && scene.status(scene.owner) == OverloadStatus())
+        #expect(scene.status(scene.other).limited.isEmpty)
+        #expect(scene.status(scene.owner) == OverloadStatus())
     }
 
     @Test("a flood from Redis clients, which cannot be paused, does not pause the other clients of its priority")
@@ -87,7 +88,8 @@ import Testing
     @Test("a filling in-flight budget closes to one priority after the other, and the reserve is bounded")
     func inFlightBudget() throws {
         let scene = try Scene()
-        let (publisher, hub) = (MiniClient(scene.cluster, on: scene.other), scene.cluster.broker(scene.other).hub)
+        let publisher = MiniClient(scene.cluster, on: scene.other)
+        let hub = scene.cluster.broker(scene.other).hub
         scene.cluster.isLost = { _, _, message in if case .publish = message { true } else { false } }
         func rejections(_ room: String, of count: Int) -> Int {
             let commands = (0..<count).map { _ in publisher.publish(room, "x") }
@@ -116,7 +118,8 @@ import Testing
     @Test("beyond its window, only low priority has to wait for replies")
     func window() throws {
         let scene = try Scene(limit: 100_000)
-        let (publisher, hub) = (MiniClient(scene.cluster, on: scene.other), scene.cluster.broker(scene.other).hub)
+        let publisher = MiniClient(scene.cluster, on: scene.other)
+        let hub = scene.cluster.broker(scene.other).hub
         scene.cluster.isLost = { _, _, message in if case .publish = message { true } else { false } }
         for waiting in [[], [RoomPriority.low]] {
             for _ in 0..<40 { publisher.publish("low", "x") }

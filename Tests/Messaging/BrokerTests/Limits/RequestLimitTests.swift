@@ -27,7 +27,9 @@ import Testing
     {
         for level in [FeatureLevel.keyEffects - 1, FeatureLevel.keyEffects] {
             let cluster = try MiniCluster(nodes: 1, partitions: 1) {
-                ($0.publishWindow, $0.publishWindowBytes, $0.keyPartitions) = (2, 1000, 1)
+                $0.publishWindow = 2
+                $0.publishWindowBytes = 1000
+                $0.keyPartitions = 1
                 $0.hub.keyedRooms = KeyedRooms(names: [RoomName("table")])
             }
             cluster.announceLevels([1: level])
@@ -65,7 +67,8 @@ import Testing
             }
         }
         var request = FetchRequest(partition: PartitionID(0), token: 0, room: RoomName("a"), register: false)
-        (request.from, request.limit) = (1, 9)
+        request.from = 1
+        request.limit = 9
         for token: UInt64 in [1, 2, 1, 3] {
             request.token = token
             owner.onPeerMessage(from: cluster.ids[number % 3], .fetch(request))

@@ -22,10 +22,12 @@ import Testing
                 }
             }
         }
-        #expect(done == "ab12" && budget.needsTurn)
+        #expect(done == "ab12")
+        #expect(budget.needsTurn)
         budget.renewForTurn()
         budget.resume()
-        #expect(done == "ab123" && !budget.needsTurn)
+        #expect(done == "ab123")
+        #expect(!budget.needsTurn)
         budget.renewForTick()
         budget.resume()
         #expect(done == "ab123cd")
@@ -42,7 +44,8 @@ import Testing
         let step = scene.largestStep(of: { Int(scene.broker.counters.scheduledPublishes) }) {
             scene.cluster.run(milliseconds: 200)
         }
-        #expect(step <= limit && scene.sum(\.scheduledCount) > 500)
+        #expect(step <= limit)
+        #expect(scene.sum(\.scheduledCount) > 500)
         scene.cluster.run(milliseconds: 400)
         #expect(scene.broker.counters.scheduledPublishes == 1000)
         #expect(try scene.texts(in: "room7") == (0..<20).map { "\($0)" })
@@ -72,7 +75,8 @@ import Testing
         let step = scene.largestStep(of: { scene.sum(at: owner, \.scheduledCount) }) {
             scene.cluster.run(milliseconds: 1000)
         }
-        #expect(step <= limit && scene.sum(\.scheduledCount) == 0)
+        #expect(step <= limit)
+        #expect(scene.sum(\.scheduledCount) == 0)
     }
 
     @Test("entries of many partitions that commit together are applied over several turns")
@@ -80,7 +84,8 @@ import Testing
         let scene = try WorkScene()
         for number in 0..<800 { scene.client.publish("room\(number)", "x") }
         let step = scene.largestStep(of: { scene.sum(\.roomCount) }) { scene.cluster.settle() }
-        #expect(step == scene.states().map(\.roomCount).max() && scene.sum(\.roomCount) == 800)
+        #expect(step == scene.states().map(\.roomCount).max())
+        #expect(scene.sum(\.roomCount) == 800)
     }
 
     @Test("rows of tables expire a few at a time")
@@ -91,7 +96,8 @@ import Testing
         let step = scene.largestStep(of: { Int(scene.broker.counters.publishesAccepted) }) {
             scene.cluster.run(milliseconds: 700)
         }
-        #expect(step <= limit && scene.sum(\.tableBytes) == 0)
+        #expect(step <= limit)
+        #expect(scene.sum(\.tableBytes) == 0)
     }
 
     @Test("messages expire a few rooms at a time, or a partition at a time beside older nodes", arguments: [3, 4])
@@ -108,8 +114,10 @@ import Testing
     @Test("partitions take turns sweeping their logs and deleting their rooms")
     func cleanup() throws {
         let scene = try WorkScene {
-            ($0.housekeeping, $0.cleanup) = (.milliseconds(500), .seconds(1))
-            ($0.vacancy, $0.registrationTime) = (.milliseconds(100), .milliseconds(100))
+            $0.housekeeping = .milliseconds(500)
+            $0.cleanup = .seconds(1)
+            $0.vacancy = .milliseconds(100)
+            $0.registrationTime = .milliseconds(100)
         }
         for number in 0..<800 { for prefix in ["short:", "kept:"] { scene.client.publish("\(prefix)\(number)", "x") } }
         scene.cluster.settle()
@@ -124,7 +132,8 @@ import Testing
             #expect(ended.sorted().dropLast().reduce(0, +) < limit)
             before = after
         }
-        #expect(scene.sum(\.roomCount) == 800 && zip(before, floors).allSatisfy { $0.logFloor > $1 })
+        #expect(scene.sum(\.roomCount) == 800)
+        #expect(zip(before, floors).allSatisfy { $0.logFloor > $1 })
         #expect(try scene.texts(in: "kept:7") == ["x"])
     }
 
@@ -157,7 +166,8 @@ import Testing
         for number in 0..<200 { scene.set("key\(number)", in: "table") }
         cluster.settle()
         let node = try #require(cluster.owner(of: "table")) % 3 + 1
-        var (sent, largest) = (0, 0)
+        var sent = 0
+        var largest = 0
         var rows: [UInt64: Int] = [:]
         cluster.change = { _, message in if case .channelReply = message { sent += 1 } }
         cluster.onTurn = { _, output in
@@ -174,7 +184,8 @@ import Testing
         askForPage(scene, at: node, 500)
         cluster.settle()
         #expect(rows.count == 501 && rows[499] == 200 && rows[500] == 201)
-        #expect(sent < 20 && largest == 1)
+        #expect(sent < 20)
+        #expect(largest == 1)
     }
 
     @Test("everybody who waits for a page hears that the table has no owner, and can ask again later")
@@ -198,20 +209,26 @@ import Testing
         _ = scene.cluster.takeEdge(1)
         for _ in 0..<50 { _ = scene.client.history("room", limit: 1000) }
         let step = scene.largestStep(of: { scene.cluster.edge[NodeID(1)]?.count ?? 0 }) { scene.cluster.settle() }
-        #expect(step == 1 && scene.cluster.takeEdge(1).count == 50)
+        #expect(step == 1)
+        #expect(scene.cluster.takeEdge(1).count == 50)
     }
 
     @Test("connections that end together leave their rooms over many turns, and keep no new one out")
     func departures() throws {
         let scene = try WorkScene { $0.hub.maxSessions = 41 }
-        let (hub, clients) = (scene.broker.hub, (0..<40).map { _ in MiniClient(scene.cluster, on: 1) })
+        let hub = scene.broker.hub
+        let clients = (0..<40).map { _ in MiniClient(scene.cluster, on: 1) }
         for (number, client) in clients.enumerated() { for room in 0..<40 { client.subscribe("\(number):\(room)") } }
         scene.cluster.run(milliseconds: 20)
         for client in clients { client.close() }
         #expect(hub.roomCount == 39 * 40)
-        #expect(hub.openSession() != nil && hub.openSession() != nil && hub.roomCount == 38 * 40)
+        #expect(hub.openSession() != nil)
+        #expect(hub.openSession() != nil)
+        #expect(hub.roomCount == 38 * 40)
         let step = scene.largestStep(of: { hub.roomCount }) { scene.cluster.settle() }
-        #expect(step == 40 && hub.roomCount == 0 && hub.sessionCount == 3)
+        #expect(step == 40)
+        #expect(hub.roomCount == 0)
+        #expect(hub.sessionCount == 3)
     }
 
     @Test("the members of a lost node leave a few at a time")
@@ -227,7 +244,8 @@ import Testing
             scene.run(milliseconds: 10)
             return watcher.takeEvents().count
         }
-        #expect(leaves.reduce(0, +) == 300 && leaves.allSatisfy { $0 <= 2 * limit })
+        #expect(leaves.reduce(0, +) == 300)
+        #expect(leaves.allSatisfy { $0 <= 2 * limit })
     }
 
     @Test("a publish costs about the same with 10 namespaces as with 2,000")

@@ -20,8 +20,10 @@ import Testing
         let cluster = try MiniCluster(partitions: 1) { $0.hub.requestTimeout = .milliseconds(500) }
         cluster.announceLevels([1: 3, 2: 3, 3: 3])
         cluster.run(milliseconds: 3000)
-        let (leader, table) = (try #require(cluster.controlLeader), try #require(cluster.broker(1).placement))
-        let (other, unknown) = (leader % 3 + 1, ControlReply.refused("9 is not a node of this cluster"))
+        let leader = try #require(cluster.controlLeader)
+        let table = try #require(cluster.broker(1).placement)
+        let other = leader % 3 + 1
+        let unknown = ControlReply.refused("9 is not a node of this cluster")
         let large = ClusterRecords.Change.Row(name: [1], value: Array(repeating: 0, count: 1 << 20))
         let cases: [(ControlRequest, ControlReply)] = [
             (.setLeaving(NodeID(9), true), unknown), (.setWeight(NodeID(9), 2), unknown),
@@ -84,7 +86,8 @@ import Testing
 
     @Test func `an empty shard tells the first one, and a node stops once, and only if it was leaving`() throws {
         var settings = try MiniCluster(partitions: 1).broker(2).settings
-        (settings.hub.shard, settings.hub.map) = (1, PartitionMap(partitions: 1, shards: 2))
+        settings.hub.shard = 1
+        settings.hub.map = PartitionMap(partitions: 1, shards: 2)
         let broker = try Broker(settings: settings, restored: [], now: .zero, wall: 0)
         let departure = NodeDeparture(broker.context)
         for (command, count) in [(founding, 0), (.setLeaving(NodeID(2), true), 1)] {

@@ -47,7 +47,8 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
 
     func makeReader(seed: UInt64, batchSize: Int = 1000, waitsForStandby: Bool = false) -> OutboxReader {
         var settings = OutboxReader.Settings(name: "shop", failedRoom: RoomName("failed"))
-        (settings.batchSize, settings.waitsForStandby) = (batchSize, waitsForStandby)
+        settings.batchSize = batchSize
+        settings.waitsForStandby = waitsForStandby
         return OutboxReader(settings, hub: hub, api: self, seed: seed, connect: { self }, report: { _ in })
     }
 
@@ -74,7 +75,8 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
     }
 
     func messages(in name: String) throws -> [String] {
-        let (room, broker) = (RoomName(name), cluster.broker(1))
+        let room = RoomName(name)
+        let broker = cluster.broker(1)
         let state = try #require(broker.partitionState(broker.partition(of: room)))
         guard case .publications(let all) = state.read(room, from: 1, limit: 9, maxBytes: .max) else { return ["?"] }
         return try all.map { String(decoding: try MessageBody(decoding: $0.body).payload, as: UTF8.self) }
@@ -110,7 +112,8 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
             let undeleted = locked.intersection(request.deleting.map(\.id))
             let rows = table.filter { !request.skipping.contains($0.key.id) && !undeleted.contains($0.key.id) }
             var page = OutboxPage(rows: Array(rows.prefix(request.limit)), lowestID: table.first?.key.id)
-            (page.undeleted, page.hasOtherReader) = (undeleted, hasOtherReader)
+            page.undeleted = undeleted
+            page.hasOtherReader = hasOtherReader
             page.columns = table.first?.creation?.columns
             done(.success(page))
         }
@@ -121,14 +124,18 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
     @Test("rows that a reader could not delete are not published or reported again by the next one")
     func takeOver() throws {
         let scene = try OutboxScene(["a", "bad", "a"])
-        let (first, second) = (scene.makeReader(seed: 1), scene.makeReader(seed: 2))
+        let first = scene.makeReader(seed: 1)
+        let second = scene.makeReader(seed: 2)
         scene.isDown = true
         scene.run(first, milliseconds: 500)
-        #expect(scene.table.count == 3 && first.figures.errors > 0 && first.figures.lag > .zero)
+        #expect(scene.table.count == 3)
+        #expect(first.figures.errors > 0)
+        #expect(first.figures.lag > .zero)
         first.stop()
         scene.isDown = false
         scene.run(second, milliseconds: 500)
-        #expect(scene.table.isEmpty && second.figures.lag == .zero)
+        #expect(scene.table.isEmpty)
+        #expect(second.figures.lag == .zero)
         #expect(try scene.messages(in: "a") == ["1", "3"])
         let report = #"{"id":2,"method":"bad","reason":"unknown","payload":"2","truncated":false}"#
         #expect(try scene.messages(in: "failed") == [report])
@@ -140,11 +147,13 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         let reader = scene.makeReader(seed: 1)
         scene.busyRoom = "a"
         scene.run(reader, milliseconds: 2000)
-        #expect(scene.table.map(\.key.id) == [1, 3] && scene.reads < 20)
+        #expect(scene.table.map(\.key.id) == [1, 3])
+        #expect(scene.reads < 20)
         scene.busyRoom = ""
         scene.run(reader, milliseconds: 1500)
         #expect(try scene.messages(in: "a") == ["1", "3"])
-        #expect(scene.table.isEmpty && reader.figures.rows == 4)
+        #expect(scene.table.isEmpty)
+        #expect(reader.figures.rows == 4)
     }
 
     @Test("rows behind whole pages of a refusing room are published, but none of that room, and the lag shows it")
@@ -161,7 +170,8 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         #expect(reader.figures.lag >= .seconds(1))
         scene.run(reader, milliseconds: 2000)
         #expect(try scene.messages(in: "a") == ["1", "2", "3", "4", "6"])
-        #expect(scene.table.isEmpty && scene.skipped == 0)
+        #expect(scene.table.isEmpty)
+        #expect(scene.skipped == 0)
     }
 
     @Test func `a locked row holds up no other, and is deleted once it is free`() throws {
@@ -169,10 +179,12 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         let reader = scene.makeReader(seed: 1, batchSize: 1)
         scene.locked = [1]
         scene.run(reader, milliseconds: 3000)
-        #expect(scene.table.map(\.key.id) == [1] && scene.reads < 60)
+        #expect(scene.table.map(\.key.id) == [1])
+        #expect(scene.reads < 60)
         scene.locked = []
         scene.run(reader, milliseconds: 2000)
-        #expect(scene.table.isEmpty && reader.figures.rows == 3)
+        #expect(scene.table.isEmpty)
+        #expect(reader.figures.rows == 3)
         #expect(try scene.messages(in: "a") == ["1", "2", "3"])
     }
 
@@ -209,10 +221,12 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         let reader = scene.makeReader(seed: 1, batchSize: 1, waitsForStandby: true)
         scene.isStandbyAway = true
         scene.run(reader, milliseconds: 1000)
-        #expect(scene.table.count == 7 && reader.figures.rows == 7)
+        #expect(scene.table.count == 7)
+        #expect(reader.figures.rows == 7)
         scene.isStandbyAway = false
         scene.run(reader, milliseconds: 3000)
-        #expect(scene.table.isEmpty && scene.mostDeleted == 1)
+        #expect(scene.table.isEmpty)
+        #expect(scene.mostDeleted == 1)
     }
 
     @Test("a failed row stays in the table until the room of failed rows takes it")
@@ -221,10 +235,13 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         let reader = scene.makeReader(seed: 1)
         scene.isFull = true
         scene.run(reader, milliseconds: 500)
-        #expect(scene.table.count == 1 && reader.figures.errors > 0 && reader.figures.failedRows == 0)
+        #expect(scene.table.count == 1)
+        #expect(reader.figures.errors > 0)
+        #expect(reader.figures.failedRows == 0)
         scene.isFull = false
         scene.run(reader, milliseconds: 1500)
-        #expect(scene.table.isEmpty && reader.figures.failedRows == 1)
+        #expect(scene.table.isEmpty)
+        #expect(reader.figures.failedRows == 1)
     }
 
     @Test("a reader polls every 300 ms, and its pauses after errors double up to a second, or 50 ms if it is notified")
@@ -234,7 +251,8 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         for _ in 1...2 {
             scene.failsReads = false
             scene.run(reader, milliseconds: 1500)
-            var (before, times) = (scene.reads, [Int]())
+            var before = scene.reads
+            var times = [Int]()
             scene.run(reader, milliseconds: 3000)
             expectSame(scene.reads - before, 10)
             scene.failsReads = true

@@ -21,7 +21,10 @@ final class PresenceScene {
         var answers: [Result<PresencePage, PresenceError>] = []
 
         init(_ name: String, node: Int, room: String, session: SessionID) {
-            (self.name, self.node, self.room, self.session) = (name, node, room, session)
+            self.name = name
+            self.node = node
+            self.room = room
+            self.session = session
         }
 
         func takeEvents() -> [String] {

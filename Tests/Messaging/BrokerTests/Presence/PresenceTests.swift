@@ -69,7 +69,8 @@ import Testing
         scene.run(milliseconds: 50)
         scene.close(early)
         scene.run(milliseconds: 50)
-        #expect(ann.events == ["-bob", "-early"] && deaf.events.isEmpty)
+        #expect(ann.events == ["-bob", "-early"])
+        #expect(deaf.events.isEmpty)
     }
 
     @Test("a member that enters again causes no event, unless its details have changed")
@@ -81,7 +82,8 @@ import Testing
         #expect(ann.events.isEmpty)
         scene.enter(bob, info: "1")
         scene.run(milliseconds: 50)
-        #expect(ann.events == ["-bob", "+bob"] && bob.events.isEmpty)
+        #expect(ann.events == ["-bob", "+bob"])
+        #expect(bob.events.isEmpty)
         #expect(try scene.page(of: "hall", at: 1, limit: 0) == PresencePage(clients: 3, users: 3))
     }
 
@@ -127,7 +129,8 @@ import Testing
         scene.visit("bob", "hall", on: 2)
         scene.run(milliseconds: 1000)
         #expect(throws: PresenceError.featureLevel) { try scene.page(of: "hall", at: 1) }
-        #expect(scene.messages == 0 && ann.events.isEmpty)
+        #expect(scene.messages == 0)
+        #expect(ann.events.isEmpty)
         scene.cluster.announceLevels([1: 3, 2: 3, 3: 3])
         scene.run(milliseconds: 2000)
         #expect(try scene.names(in: "hall", at: 3) == ["ann", "bob"] && ann.events == ["+ann", "+bob"])
@@ -144,7 +147,8 @@ import Testing
             scene.ask(ann)
             scene.run(milliseconds: 100)
         }
-        #expect(ann.events == ["-olga"] && bob.events == ["-olga"])
+        #expect(ann.events == ["-olga"])
+        #expect(bob.events == ["-olga"])
         #expect(try ann.answers.map { try $0.get().names.sorted() } == Array(repeating: ["ann", "bob"], count: 40))
     }
 
@@ -158,7 +162,9 @@ import Testing
             scene.run(milliseconds: 20)
         }
         #expect(scene.cluster.owner(of: "hall") != olga.node)
-        #expect(ann.events.isEmpty && bob.events.isEmpty && olga.events.isEmpty)
+        #expect(ann.events.isEmpty)
+        #expect(bob.events.isEmpty)
+        #expect(olga.events.isEmpty)
         #expect(try bob.answers.map { try $0.get().clients } == Array(repeating: 3, count: 50))
     }
 
@@ -179,14 +185,16 @@ import Testing
         let (ann, bob, olga) = try threeVisitors(scene)
         if isSilent { scene.cluster.blackhole(bob.node) } else { scene.kill(bob.node) }
         scene.run(milliseconds: 4000)
-        #expect(ann.takeEvents() == ["-bob"] && olga.events == ["-bob"])
+        #expect(ann.takeEvents() == ["-bob"])
+        #expect(olga.events == ["-bob"])
         #expect(try scene.names(in: "hall", at: ann.node) == ["ann", "olga"])
         guard isSilent else { return }
         #expect(throws: PresenceError.noQuorum) { try scene.page(of: "hall", at: bob.node) }
         scene.close(olga)
         scene.cluster.heal()
         scene.run(milliseconds: 3000)
-        #expect(ann.events == ["-olga", "+bob"] && bob.events == ["-olga"])
+        #expect(ann.events == ["-olga", "+bob"])
+        #expect(bob.events == ["-olga"])
     }
 
     @Test("a node that is started again at once has lost its members")
@@ -203,9 +211,11 @@ import Testing
     func linkReset() throws {
         let scene = try PresenceScene()
         let (ann, bob, olga) = try threeVisitors(scene)
-        let (gone, far) = (scene.visit("gone", "hall", on: bob.node), scene.visit("far", "hall", on: ann.node))
+        let gone = scene.visit("gone", "hall", on: bob.node)
+        let far = scene.visit("far", "hall", on: ann.node)
         scene.run(milliseconds: 50)
-        (ann.events, bob.events) = ([], [])
+        ann.events = []
+        bob.events = []
         scene.cluster.disconnect(bob.node, olga.node)
         scene.close(gone)
         scene.close(far)
@@ -214,7 +224,8 @@ import Testing
         #expect(try scene.names(in: "hall", at: ann.node).contains("bob"))
         scene.cluster.connect(bob.node, olga.node)
         scene.run(milliseconds: 5000)
-        #expect(ann.events.sorted() == ["+new", "-far", "-gone"] && bob.events.sorted() == ["+new", "-far", "-gone"])
+        #expect(ann.events.sorted() == ["+new", "-far", "-gone"])
+        #expect(bob.events.sorted() == ["+new", "-far", "-gone"])
     }
 
     @Test("a message that is lost is sent again", arguments: 0..<12)
@@ -232,7 +243,8 @@ import Testing
         scene.run(milliseconds: 1100)
         scene.close(bob)
         scene.run(milliseconds: 1100)
-        #expect(count > number && ann.events == ["+ann", "+bob", "-bob"])
+        #expect(count > number)
+        #expect(ann.events == ["+ann", "+bob", "-bob"])
     }
 
     @Test("changes that pile up are replaced by the list; questions are bounded and time out")
@@ -254,7 +266,8 @@ import Testing
         scene.cluster.heal()
         scene.run(milliseconds: 1100)
         #expect(ann.events == ["-olga"])
-        #expect(bob.events.count == 401 && bob.greeted == ["bob"])
+        #expect(bob.events.count == 401)
+        #expect(bob.greeted == ["bob"])
     }
 
     // MARK: Large rooms
@@ -265,7 +278,8 @@ import Testing
         let (ann, bob, _) = try threeVisitors(scene)
         let crowd = (0..<10_000).map { scene.visit("visitor-\($0)", "hall", on: $0 % 3 + 1, user: "\($0 / 2)") }
         scene.run(milliseconds: 200)
-        #expect(ann.events.count == 10_000 && bob.events.count == 10_000)
+        #expect(ann.events.count == 10_000)
+        #expect(bob.events.count == 10_000)
         // Two thirds of the members go to the owner, and all of them to two nodes.
         #expect(scene.messages < 60 && scene.bytes < 27_000 * 40, "\(scene.messages) messages, \(scene.bytes) bytes")
         #expect(try scene.page(of: "hall", at: ann.node, limit: 0) == PresencePage(clients: 10_003, users: 5003))
@@ -274,7 +288,8 @@ import Testing
         let requesters = crowd.filter { $0.node == ann.node }.prefix(1000)
         for requester in requesters { scene.ask(requester, limit: 100) }
         scene.run(milliseconds: 10)
-        #expect(requesters.allSatisfy { $0.picture?.count == 100 } && scene.bytes - before < 10_000)
+        #expect(requesters.allSatisfy { $0.picture?.count == 100 })
+        #expect(scene.bytes - before < 10_000)
     }
 
     @Test("pages name everybody who stays exactly once, whoever comes and goes, also over a failover")
@@ -294,7 +309,8 @@ import Testing
             for _ in 0..<10 { scene.close(passing.removeLast()) }
             scene.visit("comes-\(names.count)", "hall", on: other)
         }
-        #expect(Set(names).count == names.count && names.count { $0.hasPrefix("stays") } == 500)
+        #expect(Set(names).count == names.count)
+        #expect(names.count { $0.hasPrefix("stays") } == 500)
         #expect(try scene.page(of: "hall", at: one, bytes: 1300).members.count == 10)
         #expect(try scene.page(of: "hall", at: one, bytes: 1).members.count == 1)
     }
@@ -315,7 +331,8 @@ import Testing
         }
         scene.kill(olga.node)
         scene.run(milliseconds: 4000)
-        #expect(ann.events == ["-olga"] && (200_000...600_000).contains(largest))
+        #expect(ann.events == ["-olga"])
+        #expect((200_000...600_000).contains(largest))
     }
 
     @Test("a roster has what a dictionary has, in order")
@@ -361,7 +378,8 @@ import Testing
         for step in 0..<400 {
             switch random.below(20) {
             case 0..<9:
-                let (place, watches) = (node(), random.chance(1, in: 3))
+                let place = node()
+                let watches = random.chance(1, in: 3)
                 guard place != dead else { continue }
                 let visitor = scene.visit("\(step)", rooms[Int(random.below(3))], on: place, watches: watches)
                 if watches { scene.ask(visitor) }
@@ -369,7 +387,8 @@ import Testing
             case 9..<15 where !model.isEmpty:
                 scene.close(model.remove(at: Int(random.below(UInt64(model.count)))).visitor)
             case 15 where repair == nil:
-                let (one, other) = (node(), node())
+                let one = node()
+                let other = node()
                 switch random.below(5) {
                 case 0:
                     scene.kill(one)
@@ -391,7 +410,8 @@ import Testing
                 }
             case 16:
                 try repair?()
-                (repair, dead) = (nil, nil)
+                repair = nil
+                dead = nil
             default: scene.run(milliseconds: Int(random.below(random.chance(1, in: 8) ? 3000 : 100)))
             }
         }

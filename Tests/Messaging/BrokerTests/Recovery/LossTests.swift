@@ -36,7 +36,8 @@ import Testing
         for other in others { cluster.connect(client.number, other) }
         cluster.run(milliseconds: 3000)
         MiniClient.deliver(cluster, clients)
-        #expect(client.served.count == 1 && client.served.values.allSatisfy { $0 == nil })
+        #expect(client.served.count == 1)
+        #expect(client.served.values.allSatisfy { $0 == nil })
     }
 
     @Test("a node that reaches only half of the members is not ready")
@@ -53,10 +54,12 @@ import Testing
     func outdatedLeader() throws {
         let cluster = try MiniCluster(partitions: 1)
         cluster.run(milliseconds: 1000)
-        let (owner, group) = (try #require(cluster.owner(of: "a")), GroupID(partition: PartitionID(0)))
+        let owner = try #require(cluster.owner(of: "a"))
+        let group = GroupID(partition: PartitionID(0))
         let context = cluster.broker(owner % 3 + 1).context
         let replica = try #require(context.replicas[group])
-        let (term, leader) = (replica.raft.term, NodeID(UInt64(owner)))
+        let term = replica.raft.term
+        let leader = NodeID(UInt64(owner))
         for (sentIn, replies): (Term, Int) in [(term - 1, 0), (term, 1), (term, 1)] {
             let chunk = SnapshotChunk(
                 group: group,

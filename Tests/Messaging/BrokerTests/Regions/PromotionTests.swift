@@ -52,7 +52,8 @@ import Testing
         for number in 1...3 { pair.east.kill(number) }
         for number in 1...3 {
             try pair.east.revive(number, disks[number - 1]) {
-                ($0.doubt, $0.agreedFeatureLevel) = (.all, $0.featureLevel)
+                $0.doubt = .all
+                $0.agreedFeatureLevel = $0.featureLevel
             }
         }
         pair.run(10_000)
@@ -197,8 +198,11 @@ import Testing
     @Test("a promotion in the middle of a snapshot continues from the former copy")
     func duringSnapshot() throws {
         let pair = try RegionPair {
-            ($1.snapshotEntries, $1.tailBytesPerPartition, $1.region.retainedBytes) = (20, 0, 0)
-            ($1.region.streamTimeout, $1.region.batchBytes) = (.seconds(1), 300)
+            $1.snapshotEntries = 20
+            $1.tailBytesPerPartition = 0
+            $1.region.retainedBytes = 0
+            $1.region.streamTimeout = .seconds(1)
+            $1.region.batchBytes = 300
         }
         try pair.east.publishNow("old", to: "few:a")
         pair.run(500)

@@ -92,7 +92,8 @@ extension MiniCluster {
 
     func subscribeNow(to room: String = "room", from position: Position?) -> MiniClient {
         var options = SubscribeOptions()
-        (options.recover, options.fromBeginning) = (position, position == nil)
+        options.recover = position
+        options.fromBeginning = position == nil
         return ask { $0.subscribe(room, options) }.0
     }
 

@@ -83,8 +83,10 @@ import Testing
     @Test("after an outage, the standby resumes from the log if the budget has kept it", arguments: [true, false])
     func outage(isKept: Bool) throws {
         let pair = try RegionPair {
-            ($1.snapshotEntries, $1.tailBytesPerPartition) = (20, 0)
-            ($1.region.retainedBytes, $1.region.streamTimeout) = (isKept ? 1 << 20 : 100, .seconds(1))
+            $1.snapshotEntries = 20
+            $1.tailBytesPerPartition = 0
+            $1.region.retainedBytes = isKept ? 1 << 20 : 100
+            $1.region.streamTimeout = .seconds(1)
         }
         let loaded = pair.west.roomsCopy?.resetAt
         pair.cut()
@@ -172,7 +174,8 @@ import Testing
         #expect(pair.west.request(1, .region(.promote)) == .refused(RegionLeader.conflict))
         #expect(pair.west.request(1, .region(.forcePromote)) == .accepted)
         pair.run(2000)
-        #expect(pair.west.texts() == texts && pair.west.broker(1).regionStatus().problem == nil)
+        #expect(pair.west.texts() == texts)
+        #expect(pair.west.broker(1).regionStatus().problem == nil)
         #expect(pair.west.executeNow("GET key") == "$-1\r\n")
         let saved = pair.tails.flatMap(\.entries).filter { String(decoding: $0.data, as: UTF8.self).contains("other") }
         #expect(saved.count == laterWrites + 1)
@@ -181,7 +184,8 @@ import Testing
     @Test("a standby applies nothing from a primary that has restarted twice from the same disk")
     func reusedTerms() throws {
         let pair = try RegionPair(westNodes: 1)
-        let (disk, user) = (pair.east.disk(1), RecordPrefix.users + [1])
+        let disk = pair.east.disk(1)
+        let user = RecordPrefix.users + [1]
         func restart(writing value: UInt8, times: Int) throws {
             pair.cut()
             try pair.east.revive(1, disk)
@@ -206,7 +210,8 @@ import Testing
     func reusedRevision() throws {
         let pair = try RegionPair(westNodes: 1)
         pair.run(2000)
-        let (control, user) = (pair.east.disk(1).filter { $0.0 == .control }, RecordPrefix.users + [1])
+        let control = pair.east.disk(1).filter { $0.0 == .control }
+        let user = RecordPrefix.users + [1]
         let revision = pair.east.broker(1).control.records.revision
         func write(_ value: UInt8) -> ControlReply? {
             pair.east.request(1, .write(.init(revision: revision, rows: [.init(name: user, value: [value])])))
@@ -253,7 +258,8 @@ import Testing
         cluster.run(milliseconds: 1500)
         var control = cluster.broker(1).control
         let isChanged = control.apply(.foundStandby)
-        #expect(!isChanged && control.region == nil)
+        #expect(!isChanged)
+        #expect(control.region == nil)
         #expect(try cluster.publishNow("a") != nil)
     }
 

@@ -81,7 +81,8 @@ import Testing
             scene.run(for: 7000, isPeerAlive: true)
             scene.ticks = [0, 0]
             scene.run(for: 5400, isPeerAlive: true)
-            #expect(scene.ticks[1] == 5 && scene.suspectedAt == [nil, nil])
+            #expect(scene.ticks[1] == 5)
+            #expect(scene.suspectedAt == [nil, nil])
             let expected = scene.milliseconds + 410
             scene.run(for: 1000, isPeerAlive: false)
             #expect(scene.suspectedAt == [expected, expected])

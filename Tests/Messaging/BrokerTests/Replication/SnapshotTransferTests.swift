@@ -17,7 +17,8 @@ import Testing
     init() throws {
         let damaged = RestoredReplica(hardState: HardState(term: 3, vote: NodeID(1), commit: 0), isFaulty: true)
         cluster = try MiniCluster(restored: [(GroupID(partition: PartitionID(0)), damaged)]) {
-            ($0.snapshotChunkBytes, $0.transferRate) = (1, 1000)
+            $0.snapshotChunkBytes = 1
+            $0.transferRate = 1000
         }
         cluster.isLost = { [unowned self] from, _, message in
             guard case .snapshotChunk = message else { return false }
@@ -58,7 +59,8 @@ import Testing
     func throttled() throws {
         let damaged = RestoredReplica(hardState: HardState(term: 3, vote: NodeID(1), commit: 0), isFaulty: true)
         let cluster = try MiniCluster(restored: [(GroupID(partition: PartitionID(0)), damaged)]) {
-            ($0.snapshotChunkBytes, $0.transferRate) = (12, 1)
+            $0.snapshotChunkBytes = 12
+            $0.transferRate = 1
         }
         for _ in 0..<300 where cluster.broker(1).counters.snapshotsInstalled == 0 { cluster.run(milliseconds: 1000) }
         #expect(cluster.broker(1).counters.snapshotsInstalled == 1)
@@ -79,7 +81,8 @@ import Testing
             return group.partition != nil && request.entries.isEmpty
         }
         cluster.run(milliseconds: 500)
-        (cluster.change, cluster.isLost) = ({ _, _ in }, { _, _, _ in false })
+        cluster.change = { _, _ in }
+        cluster.isLost = { _, _, _ in false }
         let client = MiniClient(cluster, on: 1)
         let command = client.publish("a", "1")
         cluster.run(milliseconds: 1000)

@@ -29,7 +29,8 @@ import Testing
         cluster.run(milliseconds: 1500)
         MiniClient.deliver(cluster, [first])
         let position = Position(epoch: try #require(try first.subscribed["jobs"]?.get()).epoch, offset: 1)
-        let (hub, room) = (cluster.broker(1).hub, RoomName("jobs"))
+        let hub = cluster.broker(1).hub
+        let room = RoomName("jobs")
         let partition = hub.settings.map.partition(of: room)
         for number in 1..<PartitionState.cursorsPerRoom - 5 {
             let update = CursorUpdate(room: room, consumer: Array("c\(number)".utf8), position: position)
@@ -53,7 +54,8 @@ import Testing
         cluster.run(milliseconds: 200)
         MiniClient.deliver(cluster, [first])
         let epoch = try #require(try first.subscribed["jobs"]?.get()).epoch
-        let (hub, room) = (cluster.broker(1).hub, RoomName("jobs"))
+        let hub = cluster.broker(1).hub
+        let room = RoomName("jobs")
         let partition = hub.settings.map.partition(of: room)
         for offset: UInt64 in [0, 2] {
             var update = CursorUpdate(room: room, consumer: [99], position: Position(epoch: epoch, offset: offset))
@@ -104,7 +106,8 @@ import Testing
     @Test("a session in very many rooms leaves them over several ticks, and its slot is free only then")
     func manyRooms() throws {
         var settings = HubSettings(map: PartitionMap(partitions: 1, shards: 1), namespaces: NamespaceTable([]))
-        (settings.maxSessions, settings.subscriptionsPerSession) = (1, 2000)
+        settings.maxSessions = 1
+        settings.subscriptionsPerSession = 2000
         let hub = Hub(settings: settings, now: .zero)
         let session = try #require(hub.openSession())
         for number in 0..<UInt64(1200) {
@@ -112,9 +115,11 @@ import Testing
             hub.subscribe(token, room: RoomName("r\(number)"), options: SubscribeOptions())
         }
         for _ in 0..<2 { hub.closeSession(session) }
-        #expect(hub.roomCount == 688 && hub.openSession() == nil)
+        #expect(hub.roomCount == 688)
+        #expect(hub.openSession() == nil)
         for _ in 0..<3 { hub.tick() }
-        #expect(hub.roomCount == 0 && hub.openSession() != nil)
+        #expect(hub.roomCount == 0)
+        #expect(hub.openSession() != nil)
     }
 
     @Test("a consumer whose cursor is from an earlier epoch gets a gap, and continues at its position")
@@ -127,14 +132,16 @@ import Testing
         // The owner's reply for a position that was stored before the room's new epoch.
         cluster.change = { _, message in
             guard case .fetched(var reply) = message else { return }
-            (reply.cursor, reply.isCursorOfFormerEpoch) = (2, true)
+            reply.cursor = 2
+            reply.isCursorOfFormerEpoch = true
             message = .fetched(reply)
         }
         let reader = consumer("phone", cluster, on: node)
         cluster.run(milliseconds: 100)
         MiniClient.deliver(cluster, [reader])
         let answer = try #require(try reader.subscribed["jobs"]?.get())
-        #expect(answer.gap?.reason == .epoch && !answer.recovered)
+        #expect(answer.gap?.reason == .epoch)
+        #expect(!answer.recovered)
         #expect(reader.received["jobs"]?.map(\.text) == ["3"])
     }
 
@@ -144,7 +151,8 @@ import Testing
         cluster.announceLevels([1: 4, 2: 4, 3: 4])
         cluster.run(milliseconds: 2000)
         let owner = try #require(cluster.owner(of: "jobs"))
-        let (first, hub) = (consumer("worker", cluster, on: owner), cluster.broker(owner).hub)
+        let first = consumer("worker", cluster, on: owner)
+        let hub = cluster.broker(owner).hub
         cluster.run(milliseconds: 200)
         for text in ["1", "2"] { first.publish("jobs", text) }
         cluster.run(milliseconds: 200)
@@ -168,9 +176,12 @@ import Testing
     @Test("below feature level 4, neither users nor the details of cursors reach the log")
     func formerLevel() throws {
         let cluster = try start()
-        let (client, broker, room) = (MiniClient(cluster, on: 1), cluster.broker(1), RoomName("jobs"))
+        let client = MiniClient(cluster, on: 1)
+        let broker = cluster.broker(1)
+        let room = RoomName("jobs")
         var options = SubscribeOptions(ackWindow: 10, consumer: [1])
-        (options.author, options.backlogLimit) = (Author(.backend), 4096)
+        options.author = Author(.backend)
+        options.backlogLimit = 4096
         client.subscribe("jobs", options)
         broker.hub.publish(.nobody, room: room, body: [1], idempotencyKey: [1], author: options.author)
         var message = ScheduledMessage(id: [1], due: 0, body: [1])
@@ -178,7 +189,8 @@ import Testing
         _ = client.perform(.schedule(room, message, delay: 0))
         cluster.run(milliseconds: 1000)
         let state = try #require(broker.partitionState(broker.partition(of: room)))
-        #expect(state.head(of: room).next == 3 && state.cursor([1], in: room) != nil)
+        #expect(state.head(of: room).next == 3)
+        #expect(state.cursor([1], in: room) != nil)
         #expect(state.format == PartitionFormat.adopted(at: 3))
     }
 }

@@ -105,7 +105,8 @@ struct HistoryReadTests {
         for text in ["1", "2"] { client.publish("a", text) }
         cluster.run(milliseconds: 50)
         var options = SubscribeOptions(ackWindow: 10, consumer: [1])
-        (options.backlogLimit, options.fromBeginning) = (20_000, true)
+        options.backlogLimit = 20_000
+        options.fromBeginning = true
         cluster.holdsReads = true
         client.subscribe("a", options)
         cluster.run(milliseconds: 10)

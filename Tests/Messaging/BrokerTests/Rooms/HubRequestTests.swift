@@ -117,7 +117,8 @@ import Testing
 
     @Test("a standby refuses best-effort publishes, and consumers that are new or still starting")
     func standby() {
-        let (scene, consumer) = (HubScene(), SubscribeOptions(ackWindow: 2, consumer: [1]))
+        let scene = HubScene()
+        let consumer = SubscribeOptions(ackWindow: 2, consumer: [1])
         scene.subscribe(consumer)
         scene.hub.writeRefusal = .shed
         scene.answerRead(cursor: 5)

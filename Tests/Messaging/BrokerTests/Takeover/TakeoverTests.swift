@@ -117,7 +117,8 @@ import Testing
     func pause() throws {
         let own = Takeover.User(node: NodeID(1), start: 5)
         var record = Takeover()
-        (record.users, record.pause) = ([own], Takeover.Pause(number: 1, limit: .seconds(10)))
+        record.users = [own]
+        record.pause = Takeover.Pause(number: 1, limit: .seconds(10))
         var follower = TakeoverFollower(own, isJoining: true)
         let began = Instant.zero + .seconds(100)
         follower.follow(try Takeover(decoding: record.encoded), at: began)
@@ -130,7 +131,8 @@ import Testing
         #expect(resumed?.pause == nil && resumed?.users == [own])
         // The next pause has its own time, and another node's entry stays.
         let other = Takeover.User(node: NodeID(2), start: 5)
-        (record.users, record.pause) = ([other, own], Takeover.Pause(number: 2, limit: .seconds(10)))
+        record.users = [other, own]
+        record.pause = Takeover.Pause(number: 2, limit: .seconds(10))
         follower.follow(record, at: began + .seconds(10))
         expectSame(follower.change(at: began + .seconds(19), isSettled: { true })?.users, [other])
     }

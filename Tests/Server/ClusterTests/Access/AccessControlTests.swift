@@ -16,7 +16,8 @@ extension RealProcesses {
 
         private func options(nodes: Int, _ sections: String = "") -> ProcessCluster.Options {
             var options = ProcessCluster.Options()
-            (options.nodes, options.hasRedisClients) = (nodes, true)
+            options.nodes = nodes
+            options.hasRedisClients = true
             options.sections = "[auth]\ntoken_secret = '\(Self.secret)'\n" + sections
             return options
         }

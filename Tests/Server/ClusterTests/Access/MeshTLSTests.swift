@@ -57,7 +57,8 @@ extension RealProcesses {
                 print("over TLS: \(Load.summary(report))")
                 #expect(report.isValid, "\(report.violations.prefix(10))")
                 #expect(load.recorder.failures == [])
-                #expect(report.statistics.unknownOutcome == 0 && report.statistics.acknowledged > 100)
+                #expect(report.statistics.unknownOutcome == 0)
+                #expect(report.statistics.acknowledged > 100)
                 for index in cluster.nodes.indices {
                     #expect(lines(cluster, index, "link up", "TLSv1.3") >= 2)
                     #expect(lines(cluster, index, "link up", "tls=none") == 0)
@@ -82,7 +83,8 @@ extension RealProcesses {
             try await ProcessCluster.run(options(certificates)) { cluster in
                 try await cluster.startAndAwaitReady()
                 await cluster.kill(2)
-                let (before, start) = (try await failedHandshakes(cluster, 0), cluster.log(2).count)
+                let before = try await failedHandshakes(cluster, 0)
+                let start = cluster.log(2).count
                 let up = lines(cluster, 0, "link up", "n3")
                 try cluster.start(2, environment: environment)
                 // n1 and n2 dial, because their names sort first.

@@ -64,7 +64,8 @@ extension RealProcesses {
         @Test("a named API key reaches only its prefixes, and a reload replaces it but never leaves the API open")
         func apiKeys() async throws {
             var options = ProcessCluster.Options()
-            (options.nodes, options.mode) = (1, "standalone")
+            options.nodes = 1
+            options.mode = "standalone"
             options.sections = "[[api_key]]\nname = 'shop'\nkey = 'key-1'\nprefixes = ['shop:']"
             try await ProcessCluster.run(options) { cluster in
                 try await cluster.startAndAwaitReady()

@@ -129,7 +129,8 @@ extension RealProcesses {
         )
         func released(version: String, verdict: String, contents: [String]) async throws {
             var options = ProcessCluster.Options()
-            (options.nodes, options.partitions) = (1, 2)
+            options.nodes = 1
+            options.partitions = 2
             try await ProcessCluster.run(options) { cluster in
                 let folder = Checkout.root + "/Tests/Server/ClusterTests/Releases/\(version)-backups"
                 #expect(try await cluster.succeed(["backup", "check", folder]).contains(verdict))

@@ -35,7 +35,8 @@ extension RealProcesses {
 
         private func serve(_ sample: BackupSample, as name: String, _ region: RegionReport?) throws -> RawSocket {
             var report = StatusReport.former(name)
-            (report.clusterID, report.region) = (sample.header.clusterID, region)
+            report.clusterID = sample.header.clusterID
+            report.region = region
             report.nodes = []
             let (status, last, requests) = (Array(report.json().utf8), sample.header.id, self.requests)
             let groups: [Checkpoint.Group] = sample.groups.map { part in
@@ -85,7 +86,8 @@ extension RealProcesses {
             var (cloned, foreign, region) = (own, own, RegionReport(role: .standby))
             cloned.barrier?.data = []
             foreign.header.clusterID = "other"
-            (region.progress.partitions, region.progress.completeUntil) = (1, 700)
+            region.progress.partitions = 1
+            region.progress.completeUntil = 700
             region.silenceMilliseconds = 0
             var headers: [BackupHeader] = []
             try await withNodes([BackupSample(2)], region: region) { nodes in
@@ -112,8 +114,10 @@ extension RealProcesses {
             ]
             for row in rows {
                 var region = RegionReport(role: row.role)
-                (region.silenceMilliseconds, region.progress.copying) = (row.silence, row.copying)
-                (region.progress.partitions, region.progress.completeUntil) = (1, 700)
+                region.silenceMilliseconds = row.silence
+                region.progress.copying = row.copying
+                region.progress.partitions = 1
+                region.progress.completeUntil = 700
                 var found: Timestamp?
                 try await withNodes([BackupSample(1)], region: region) { found = $0.completeUntil }
                 #expect(found == row.expected, "\(row)")

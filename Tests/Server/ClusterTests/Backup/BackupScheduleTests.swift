@@ -17,7 +17,8 @@ extension RealProcesses {
     @Suite struct BackupScheduleTests {
         private static func withNode(_ body: (ProcessCluster, _ folder: String) async throws -> Void) async throws {
             var options = ProcessCluster.Options()
-            (options.nodes, options.partitions) = (1, 2)
+            options.nodes = 1
+            options.partitions = 2
             try await ProcessCluster.run(options) { cluster in
                 try await cluster.startAndAwaitReady()
                 let folder = cluster.directory + "/backups"
@@ -145,7 +146,8 @@ extension RealProcesses {
                     let base = since.map { ["--since", "\(folder)/\($0).backup"] } ?? []
                     #expect(try await cluster.command(["backup", "--to", path] + base).exit == .code(0))
                     try BackupFiles.rewrite(path) { header in
-                        (header.clusterID, header.cut.time) = (owner ?? header.clusterID, day * 86_400_000)
+                        header.clusterID = owner ?? header.clusterID
+                        header.cut.time = day * 86_400_000
                     }
                 }
                 try await plant("a-old", day: 1)

@@ -9,7 +9,8 @@ extension ProcessCluster {
         async throws
     {
         var options = redisClients(sections: sections)
-        (options.nodes, options.partitions) = (1, 2)
+        options.nodes = 1
+        options.partitions = 2
         options.environment = ["VENCEJO_AUTH_API_KEY": "backend"]
         try await run(options) { try await body($0, try await $0.startForBackups()) }
     }

@@ -12,7 +12,10 @@ extension RealProcesses {
     @Suite(.timeLimit(.minutes(3))) struct FailingNodeTests {
         private func standalone() -> ProcessCluster.Options {
             var options = ProcessCluster.Options()
-            (options.nodes, options.mode, options.partitions, options.clusterKeys) = (1, "standalone", 1, "threads = 1")
+            options.nodes = 1
+            options.mode = "standalone"
+            options.partitions = 1
+            options.clusterKeys = "threads = 1"
             return options
         }
 

@@ -21,8 +21,12 @@ struct ContractDeployment {
             options.partitions = 1
             switch self {
             case .cluster: break
-            case .standalone: (options.mode, options.nodes) = ("standalone", 1)
-            case .redis, .hostedRedis: (options.mode, options.nodes) = ("redis", 2)
+            case .standalone:
+                options.mode = "standalone"
+                options.nodes = 1
+            case .redis, .hostedRedis:
+                options.mode = "redis"
+                options.nodes = 2
             }
             if self == .hostedRedis {
                 options.redisArguments =

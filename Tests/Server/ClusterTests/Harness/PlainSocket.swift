@@ -64,7 +64,9 @@ final class PlainSocket: Sendable {
             switch frame {
             case .text(let text): state.received.append(text)
             case .binary(let bytes): state.received.append(String(decoding: bytes, as: UTF8.self))
-            case .close(let code): (state.closeCode, state.isEnded) = (code, true)
+            case .close(let code):
+                state.closeCode = code
+                state.isEnded = true
             case .end: state.isEnded = true
             case .ping, .pong, .deflated: break
             }

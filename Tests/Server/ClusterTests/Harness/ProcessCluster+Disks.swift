@@ -36,7 +36,8 @@ extension ProcessCluster {
     }
 
     func restore(_ index: Int, _ way: Restoring) async throws {
-        let (files, data) = (FileManager.default, nodes[index].data)
+        let files = FileManager.default
+        let data = nodes[index].data
         if way != .overwritten {
             for name in try files.contentsOfDirectory(atPath: data) where name != "LOCK" || way == .replaced {
                 try files.removeItem(atPath: "\(data)/\(name)")

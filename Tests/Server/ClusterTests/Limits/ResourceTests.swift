@@ -122,7 +122,8 @@ extension RealProcesses {
         )
         func redisSurge() async throws {
             var options = Self.standalone()
-            (options.hasRedisClients, options.clusterKeys) = (true, "")
+            options.hasRedisClients = true
+            options.clusterKeys = ""
             try await ProcessCluster.run(options) { cluster in
                 let (limit, reserve, port) = (256, 32, cluster.nodes[0].resp)
                 let child = try Self.start(cluster, descriptors: limit, log: Lines())
@@ -153,7 +154,9 @@ extension RealProcesses {
         @Test("the log is flushed while clients hold all the descriptors that they may", .timeLimit(.minutes(3)))
         func flushAtLimit() async throws {
             var options = Self.standalone()
-            (options.hasRedisClients, options.clusterKeys, options.partitions) = (true, "threads = 2", 64)
+            options.hasRedisClients = true
+            options.clusterKeys = "threads = 2"
+            options.partitions = 64
             try await ProcessCluster.run(options) { cluster in
                 let child = try Self.start(cluster, descriptors: 256, log: Lines())
                 defer { child.signal(SIGKILL) }
@@ -174,7 +177,8 @@ extension RealProcesses {
         @Test("a failing flush is logged once, and is a warning until its cause is gone", .timeLimit(.minutes(3)))
         func failingFlush() async throws {
             var options = Self.standalone()
-            (options.hasRedisClients, options.clusterKeys) = (true, "threads = 1")
+            options.hasRedisClients = true
+            options.clusterKeys = "threads = 1"
             try await ProcessCluster.run(options) { cluster in
                 let lines = Lines()
                 let child = try Self.start(cluster, descriptors: 1024, log: lines)

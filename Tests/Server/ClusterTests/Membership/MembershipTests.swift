@@ -118,7 +118,8 @@ extension RealProcesses {
             print("\(what): \(Load.summary(report))")
             #expect(report.isValid, "\(report.violations.prefix(10))")
             #expect(load.recorder.failures == [])
-            #expect(report.statistics.declaredGaps == 0 && report.statistics.acknowledged > 100)
+            #expect(report.statistics.declaredGaps == 0)
+            #expect(report.statistics.acknowledged > 100)
         }
 
         // MARK: Join
@@ -151,7 +152,8 @@ extension RealProcesses {
                     sum + row.value.count { before[row.key]?.contains($0) != true }
                 }
                 print("3 to 4 nodes: \(moved) of \(total) replicas moved; then \(shares.sorted { $0.key < $1.key })")
-                #expect(after.count == before.count && total == 3 * after.count)
+                #expect(after.count == before.count)
+                #expect(total == 3 * after.count)
                 #expect(shares.count == 4)
                 #expect(shares.values.allSatisfy { Double($0) <= 1.1 * Double(total) / 4 }, "\(shares)")
                 #expect(Double(moved) <= 1.2 * Double(total) / 4)
@@ -286,7 +288,8 @@ extension RealProcesses {
 
                 try cluster.start(index)
                 let hasExited = try await eventually(within: 60) { cluster.child(index)?.exit != nil }
-                #expect(hasExited && cluster.child(index)?.exit == .code(NodeError.leftStatus))
+                #expect(hasExited)
+                #expect(cluster.child(index)?.exit == .code(NodeError.leftStatus))
                 #expect(cluster.log(index).contains { $0.contains("vencejo forget") && $0.contains("--join") })
                 await cluster.kill(index)
             }
@@ -348,7 +351,8 @@ extension RealProcesses {
                 let table = try await Self.settle(cluster, [0, 1, 2])
                 #expect(table.values.allSatisfy { $0.contains("n3") }, "its replicas are filled again")
                 let now = try await cluster.status(0).nodes.first { $0.name == "n3" }?.id
-                #expect(now != nil && now != formerly)
+                #expect(now != nil)
+                #expect(now != formerly)
                 try await Self.flow(load)
                 try await Self.judge(load, "a wiped node joins again")
             }
@@ -473,7 +477,8 @@ extension RealProcesses {
                 let report = try await load.finish()
                 print("move: \(Load.summary(report))")
                 #expect(report.isValid, "\(report.violations.prefix(10))")
-                #expect(load.recorder.failures == [] && load.recorder.disconnects == 0)
+                #expect(load.recorder.failures == [])
+                #expect(load.recorder.disconnects == 0)
                 #expect((report.statistics.silences.map(\.length.milliseconds).max() ?? .max) < 2000)
 
                 let after = try await Self.settle(cluster, [0, 1, 2, 3])
@@ -510,7 +515,8 @@ extension RealProcesses {
                     #expect(clock.now - began < .seconds(60))
                     #expect(try await Self.hasNoNews(cluster, nodes), "the membership updates have spread")
                     let name = "gossip_bytes_out_total"
-                    let (start, before) = (clock.now, try await Self.sum(cluster, nodes, name))
+                    let start = clock.now
+                    let before = try await Self.sum(cluster, nodes, name)
                     let streams = try await Self.sum(cluster, nodes, name, #"over="stream""#)
                     try await Task.sleep(for: .seconds(10))
                     let divisor = Double(count) * ((clock.now - start) / .seconds(1))
@@ -519,8 +525,10 @@ extension RealProcesses {
                     print("\(count) nodes: each sends \(Int(rate)) bytes of gossip a second, \(Int(compared)) by TCP")
                     rates[count] = rate
                 }
-                let (few, many) = (try #require(rates[3]), try #require(rates[9]))
-                #expect(few > 0 && many <= 1.5 * few)
+                let few = try #require(rates[3])
+                let many = try #require(rates[9])
+                #expect(few > 0)
+                #expect(many <= 1.5 * few)
             }
         }
 

@@ -155,7 +155,8 @@ private struct ChangingCluster {
             try files.removeItem(atPath: node.data + ".gone")
             if change == .deletedDisk { #expect(await cluster.child(index)?.wait() == .code(70)) }
             await cluster.kill(index)
-            (joining, imaged) = (index, nil)
+            joining = index
+            imaged = nil
         }
     }
 
@@ -191,8 +192,10 @@ private struct ChangingCluster {
         try await cluster.copy(cluster.nodes[index].data, to: nodes[index].data)
         cluster.resume(index)
         let ports = freePorts(4)
-        (nodes[index].gateway, nodes[index].mesh) = (ports[0], ports[1])
-        (nodes[index].gossip, nodes[index].admin) = (ports[2], ports[3])
+        nodes[index].gateway = ports[0]
+        nodes[index].mesh = ports[1]
+        nodes[index].gossip = ports[2]
+        nodes[index].admin = ports[3]
         let path = cluster.directory + "/moved.toml"
         try cluster.toml(nodes: nodes).write(toFile: path, atomically: true, encoding: .utf8)
         let lines = Lines()
@@ -218,7 +221,8 @@ private struct ChangingCluster {
             let path = cluster.directory + "/old.toml"
             try cluster.toml().replacingOccurrences(of: #"class = "guaranteed""#, with: #"class = "best_effort""#)
                 .write(toFile: path, atomically: true, encoding: .utf8)
-            (arguments, hasOldFile) = (serve(index, file: path), index)
+            arguments = serve(index, file: path)
+            hasOldFile = index
         }
         for seed in cluster.nodes where joining == index && seed.id != cluster.nodes[index].id {
             arguments += ["--join", "127.0.0.1:\(seed.gossip)"]
@@ -252,7 +256,9 @@ private struct ChangingCluster {
         try await check(floor: restored.count == 3 ? imaged : nil)
         // Messages that the images have may have been lost now.
         if restored.count == 3 { imaged = nil }
-        (restored, joining, outdated) = ([:], nil, nil)
+        restored = [:]
+        joining = nil
+        outdated = nil
     }
 
     /// Why the cluster is not healthy, or nil if it is.

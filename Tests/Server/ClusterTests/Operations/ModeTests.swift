@@ -40,11 +40,13 @@ extension RealProcesses {
                 print("standalone, start to first acknowledged publish: \(clock.now - began)")
                 #expect(first.position?.offset == 1)
                 let again = try await client.publish("alone:room", Array("1".utf8), idempotencyKey: "one")
-                #expect(again.isDuplicate && again.position == first.position)
+                #expect(again.isDuplicate)
+                #expect(again.position == first.position)
 
                 let status = try await cluster.status(0)
                 #expect(status.mode == "standalone")
-                #expect(status.redis?.status.isFallback == true && status.redis?.stats == .disabled)
+                #expect(status.redis?.status.isFallback == true)
+                #expect(status.redis?.stats == .disabled)
                 #expect(
                     try await cluster.admin(0).get("/health/redis").text
                         == #"{"status":"disabled","fallback_mode":true,"#

@@ -13,7 +13,8 @@ import Tracing
 
     @Test("a traceparent is valid as W3C Trace Context says, and later versions are read as the first")
     func traceparents() {
-        let (valid, zeros) = (TraceContextTests.valid, String(repeating: "0", count: 16))
+        let valid = TraceContextTests.valid
+        let zeros = String(repeating: "0", count: 16)
         let rest = String(valid.dropFirst(2))
         for text in [valid, "01\(rest)", "01\(rest)-more"] { #expect(TraceParent(bytes(text))?.text == valid) }
         for text in [

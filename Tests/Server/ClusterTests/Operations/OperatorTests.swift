@@ -78,7 +78,8 @@ extension RealProcesses {
                 #expect(status.lines.contains { $0.hasPrefix("n2 ") && $0.contains("no answer") })
                 #expect(status.lines.contains { $0.hasPrefix("n3 ") && $0.contains("ready") }, "\(status.lines)")
                 let dead = try await Executable.run(["drain", "n2"] + config)
-                #expect(dead.exit == .code(1) && dead.lines == ["vencejo: n2 is unreachable: n1 has no link to n2"])
+                #expect(dead.exit == .code(1))
+                #expect(dead.lines == ["vencejo: n2 is unreachable: n1 has no link to n2"])
                 let nobody = try await Executable.run(["drain", "n9"] + config)
                 #expect(nobody.exit == .code(64) && nobody.lines[0].contains("which has n1, n2, n3"))
                 for index in [0, 2] { #expect(try await cluster.status(index).drain == nil) }

@@ -16,7 +16,8 @@ extension RealProcesses {
     @Suite(.timeLimit(.minutes(3))) struct TroubleTests {
         private func oneNode(_ sections: String = "") -> ProcessCluster.Options {
             var options = redisClients(sections: sections)
-            (options.nodes, options.partitions) = (1, 1)
+            options.nodes = 1
+            options.partitions = 1
             return options
         }
 
@@ -68,7 +69,8 @@ extension RealProcesses {
         @Test("status does not wait for an admin port that never answers, if another node forwards the request")
         func filteredAdminPort() async throws {
             var options = ProcessCluster.Options()
-            (options.nodes, options.partitions) = (2, 1)
+            options.nodes = 2
+            options.partitions = 1
             try await ProcessCluster.run(options) { cluster in
                 try await cluster.startAndAwaitReady()
                 #expect(try await eventually(within: 60) { try await cluster.status(0).featureLevel ?? 1 >= 2 })
@@ -87,7 +89,9 @@ extension RealProcesses {
         @Test("joining through a mesh port reports the silent address and the port to use instead")
         func joinAtMeshPort() async throws {
             var options = ProcessCluster.Options()
-            (options.nodes, options.founders, options.partitions) = (2, 1, 1)
+            options.nodes = 2
+            options.founders = 1
+            options.partitions = 1
             try await ProcessCluster.run(options) { cluster in
                 let (path, seed) = (cluster.directory + "/n2.toml", "127.0.0.1:\(cluster.nodes[0].mesh)")
                 try cluster.toml(nodes: [cluster.nodes[1]]).write(toFile: path, atomically: true, encoding: .utf8)
@@ -142,7 +146,8 @@ extension RealProcesses {
             let certificates = try Certificates()
             try issueEnding(certificates)
             var options = ProcessCluster.Options()
-            (options.nodes, options.mode) = (1, "redis")
+            options.nodes = 1
+            options.mode = "redis"
             options.redisArguments = ["--maxmemory", "64mb", "--maxmemory-policy", "allkeys-lru"]
             options.sections = """
                 [tls]
@@ -163,7 +168,9 @@ extension RealProcesses {
         )
         func hangingRedis() async throws {
             var options = ProcessCluster.Options()
-            (options.nodes, options.mode, options.redisKeys) = (1, "redis", "socket_timeout = \"60s\"")
+            options.nodes = 1
+            options.mode = "redis"
+            options.redisKeys = "socket_timeout = \"60s\""
             try await ProcessCluster.run(options) { cluster in
                 try await cluster.startAndAwaitReady()
                 let redis = try await RedisSocket.connect(try #require(cluster.redis).port)

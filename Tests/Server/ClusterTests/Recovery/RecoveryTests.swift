@@ -60,7 +60,8 @@ extension RealProcesses {
                 try await Self.publish(cluster, by: 1, 30, &acknowledged)
                 let before = acknowledged
                 let hasAll = try await eventually(within: 60) {
-                    let (one, two) = (try await cluster.status(0).partitions, try await cluster.status(1).partitions)
+                    let one = try await cluster.status(0).partitions
+                    let two = try await cluster.status(1).partitions
                     return zip(one, two).allSatisfy { $0.commit >= $1.commit }
                 }
                 #expect(hasAll)
@@ -131,7 +132,8 @@ extension RealProcesses {
                 try FileManager.default.moveItem(atPath: old, toPath: cluster.nodes[1].data)
                 try cluster.start(1)
                 let hasExited = try await eventually(within: 60) { cluster.child(1)?.exit != nil }
-                #expect(hasExited && cluster.child(1)?.exit == .code(NodeError.leftStatus))
+                #expect(hasExited)
+                #expect(cluster.child(1)?.exit == .code(NodeError.leftStatus))
                 #expect(cluster.log(1).contains { $0.contains("was given up when its cluster was recovered") })
                 await cluster.kill(1)
                 #expect(try await cluster.status(0).nodes.map(\.name) == ["n1"])

@@ -6,7 +6,9 @@ extension RealProcesses {
     @Suite struct RedisOrderTests {
         private func withNode(_ body: (ProcessCluster, Int) async throws -> Void) async throws {
             var options = redisClients(sections: "[[namespace]]\nprefix = \"small:\"\nmax_message_size = 10\n")
-            (options.nodes, options.mode, options.clusterKeys) = (1, "standalone", "threads = 4")
+            options.nodes = 1
+            options.mode = "standalone"
+            options.clusterKeys = "threads = 4"
             try await ProcessCluster.run(options) { cluster in
                 try await cluster.startAndAwaitReady()
                 try await body(cluster, cluster.nodes[0].resp)

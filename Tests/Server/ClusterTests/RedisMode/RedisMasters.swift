@@ -14,7 +14,8 @@ struct RedisMasters {
         let masters = try await RedisMasters(isCluster: topology == "cluster")
         defer { for server in masters.servers { server.stop() } }
         var options = ContractDeployment.Kind.redis.options
-        (options.nodes, options.redisPort) = (nodes, masters.servers[0].port)
+        options.nodes = nodes
+        options.redisPort = masters.servers[0].port
         let others = masters.servers.dropFirst().map { "127.0.0.1:\($0.port)" }
         options.redisKeys = "topology = '\(topology)'\nservers = \(others)"
         try await ContractDeployment.run(options) { try await body(masters, $0) }

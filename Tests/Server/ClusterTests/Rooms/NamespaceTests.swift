@@ -55,7 +55,8 @@ extension RealProcesses {
                 let delivery = line.delivery
                 #expect(delivery?.lost == 0 && delivery?.duplicated == 0 && delivery?.reordered == 0, "\(line)")
                 #expect(delivery?.delivered == line.attempted)
-                let (silence, limit) = (line.silenceMilliseconds ?? 0, Effort.of(60_000.0, thorough: 20_000))
+                let silence = line.silenceMilliseconds ?? 0
+                let limit = Effort.of(60_000.0, thorough: 20_000)
                 #expect(silence > 0 && silence < limit, "\(line)")
             }
             let comparison = report.cell("The nodes' logs").first ?? ""

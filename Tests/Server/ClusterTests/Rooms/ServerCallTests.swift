@@ -137,7 +137,8 @@ extension RealProcesses {
         )
         func outbox() async throws {
             var options = ProcessCluster.Options()
-            (options.nodes, options.mode) = (1, "standalone")
+            options.nodes = 1
+            options.mode = "standalone"
             options.sections = "[[namespace]]\nprefix = \"small:\"\nanonymous_publish = true\nmax_message_size = 10\n"
             try await ProcessCluster.run(options) { cluster in
                 try await cluster.startAndAwaitReady()

@@ -85,7 +85,8 @@ extension RealProcesses {
         )
         func prefixWebhook() async throws {
             let port = freePort()
-            let (new, old) = ("0123456789abcdef0123456789abcdef", "whsec_YmJiYmJiYmJiYmJiYmJiYmJi")
+            let new = "0123456789abcdef0123456789abcdef"
+            let old = "whsec_YmJiYmJiYmJiYmJiYmJiYmJi"
             let sections = """
                 [[webhook]]
                 name = "chats"
@@ -114,7 +115,9 @@ extension RealProcesses {
             }
             var options = ProcessCluster.Options()
             // With five shards, the mesh has shard 0 to itself, so the only partition is on shard 1.
-            (options.nodes, options.partitions, options.clusterKeys) = (1, 1, "threads = 5")
+            options.nodes = 1
+            options.partitions = 1
+            options.clusterKeys = "threads = 5"
             options.sections = """
                 [[webhook]]
                 name = "lobbies"

@@ -72,11 +72,13 @@ import Testing
         let page = try Checkout.text("docs/web/permissions.md").components(separatedBy: "\n## Tenants\n")[1]
         let configuration = try load(page.components(separatedBy: "```toml")[1].components(separatedBy: "```")[0])
         let report = ProductionReport(configuration)
-        #expect(report.openings == [] && report.recommendations == [])
+        #expect(report.openings == [])
+        #expect(report.recommendations == [])
         for (request, room) in [(AccessExplanation.Request.subscribe, "acme:chat"), (.publish, "ws_broadcast")] {
             let gus = AccessExplanation.Client.user("gus", roles: ["globex"])
             let answer = try await AccessExplanation.explain(request, in: room, by: gus, configuration)
-            #expect(!answer.isAllowed && page.contains("denied by \(answer.rule): \(answer.reason)\n"))
+            #expect(!answer.isAllowed)
+            #expect(page.contains("denied by \(answer.rule): \(answer.reason)\n"))
         }
     }
 

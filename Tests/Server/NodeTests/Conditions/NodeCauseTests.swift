@@ -65,7 +65,8 @@ import Testing
     @Test func `both ends of links that keep breaking blame the node that has no good one`() {
         func link(_ name: String, isFlapping: Bool) -> LinkStatistics {
             var link = LinkStatistics(name: name)
-            (link.node, link.isFlapping) = (NodeID(1), isFlapping)
+            link.node = NodeID(1)
+            link.isFlapping = isFlapping
             return link
         }
         let atFirst = [link("n2", isFlapping: false), link("n3", isFlapping: true)]
@@ -135,7 +136,8 @@ import Testing
         counts.append(causes.region(report).count)
         report.silenceMilliseconds = 400
         counts.append(causes.region(report).count)
-        (report.role, report.silenceMilliseconds) = (.primary, nil)
+        report.role = .primary
+        report.silenceMilliseconds = nil
         counts.append(causes.region(report).count)
         #expect(counts == [0, 1, 0, 0])
     }
@@ -147,7 +149,8 @@ import Testing
         ]
         let measured = DiskSpace.measure("d") { disks[$0] }
         let space = try #require(measured)
-        #expect(space.path == "d/groups" && space.freeBytes == 0)
+        #expect(space.path == "d/groups")
+        #expect(space.freeBytes == 0)
         let found = heads(causes.disk(space, flushError: .stopped))
         #expect(found.count == 2 && found[0].hasPrefix("warning n3 has 3 inodes left in d,"))
         #expect(found.last?.hasPrefix("warning n3 cannot flush") == true)
@@ -161,7 +164,8 @@ import Testing
     }
 
     @Test func `a node is out of descriptors when the next one would be in the reserve`() {
-        #expect(DescriptorReserve.isExhausted(limit: 1) && !DescriptorReserve.isExhausted(limit: 1 << 30))
+        #expect(DescriptorReserve.isExhausted(limit: 1))
+        #expect(!DescriptorReserve.isExhausted(limit: 1 << 30))
     }
 
     @Test func `three unclean restarts are a loop for ten minutes`() throws {
@@ -191,7 +195,8 @@ import Testing
         let paths = [try scene.directory.write("old", to: "key.pem")]
         var changes = FileChanges(paths)
         try scene.directory.write("renewed", to: "key.pem")
-        var (attempts, reported) = (0, [Int]())
+        var attempts = 0
+        var reported = [Int]()
         for isReadable in [false, false, true, true] {
             changes.check(.clientCertificates, setup.live, setup.logger, paths: paths) {
                 attempts += 1
@@ -199,7 +204,8 @@ import Testing
             }
             reported.append(causes.reloads(setup.live.failures).count)
         }
-        #expect(attempts == 3 && reported == [1, 1, 0, 0])
+        #expect(attempts == 3)
+        #expect(reported == [1, 1, 0, 0])
         #expect(scene.logged.value.filter { $0.hasPrefix("keeping the previous certificates") }.count == 1)
     }
 
@@ -223,7 +229,8 @@ import Testing
     }
 
     @Test func `a new cluster is no longer pointed out once the file has its id`() async throws {
-        let (scene, id) = (try NodeScene(), ClusterID(high: 1, low: 2))
+        let scene = try NodeScene()
+        let id = ClusterID(high: 1, low: 2)
         try await scene.run { node in
             node.execute(.cluster(id), controlVersion: 1)
             var file = node.configuration
@@ -240,8 +247,12 @@ import Testing
     @Test func `one survivor counts the clients of a node that is down or has restarted`() throws {
         var before = try [1, 2, 3].map { (number: UInt64) in try NodeScene.member(number) }
         before[0].metadata.connections = 40
-        var (down, left, restarted) = (before, before, before)
-        (down[0].state, left[0].state, restarted[0].incarnation) = (.down, .left, 1 << 24)
+        var down = before
+        var left = before
+        var restarted = before
+        down[0].state = .down
+        left[0].state = .left
+        restarted[0].incarnation = 1 << 24
         var alone = down
         alone[2].state = .suspect
         func counts(_ old: [Member], _ new: [Member]) -> [Int] {
@@ -262,7 +273,8 @@ import Testing
         func survey(_ order: RoomList.Order, limit: Int = 5) -> RoomSurvey {
             RoomSurvey(node: "n1", partitions: 4, order: order, limit: limit, pattern: nil)
         }
-        var (surveys, list) = (RecentSurveys(), RoomList())
+        var surveys = RecentSurveys()
+        var list = RoomList()
         list.partitions = [1, 2]
         surveys.keep(list, of: survey(.size), visited: 20_000, at: .zero)
         surveys.keep(list, of: survey(.rate), visited: 20_000, at: .zero)
@@ -278,7 +290,8 @@ import Testing
         #expect(surveys.answer(to: survey(.size, limit: 20), partitions: [1, 2], at: .zero) == nil)
         for (rooms, seconds) in [(5000, 5), (900_000, 300)] as [(Int, UInt64)] {
             surveys.keep(list, of: survey(.size), visited: rooms, at: .zero)
-            let (last, end) = (Instant.zero + Interval.seconds(seconds - 1), Instant.zero + Interval.seconds(seconds))
+            let last = Instant.zero + Interval.seconds(seconds - 1)
+            let end = Instant.zero + Interval.seconds(seconds)
             #expect(surveys.answer(to: survey(.size), partitions: [1, 2], at: last) != nil)
             #expect(surveys.answer(to: survey(.size), partitions: [1, 2], at: end) == nil)
         }

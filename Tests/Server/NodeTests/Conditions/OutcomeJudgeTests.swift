@@ -48,7 +48,8 @@ import Testing
         var scene = Scene()
         let refusals: Round = [.refused(.apiKey): 9, .refused(.token): 9, .failed(.diskFull): 9, .failed(.redis): 9]
         let states = scene.play([refusals, refusals, refusals], isProbeLost: true)
-        #expect(states == "well well well" && !scene.judge.needsRounds)
+        #expect(states == "well well well")
+        #expect(!scene.judge.needsRounds)
     }
 
     @Test func `without requests, the probe decides when a node leaves and returns`() {
@@ -56,11 +57,14 @@ import Testing
         scene.judge.suspect()
         let lost = scene.play([quiet, quiet, quiet, quiet], isProbeLost: true)
         let back = scene.play([quiet])
-        #expect(lost == "well well out out" && back == "well" && !scene.judge.needsRounds)
+        #expect(lost == "well well out out")
+        #expect(back == "well")
+        #expect(!scene.judge.needsRounds)
     }
 
     @Test func `rare requests that all fail add up, unless they are more than a minute apart`() {
-        var (soon, late) = (Scene(), Scene())
+        var soon = Scene()
+        var late = Scene()
         let states = soon.play([bad, quiet, bad, quiet, bad])
         #expect(states == "well well well well out")
         for _ in 0..<5 {
@@ -102,7 +106,8 @@ import Testing
                 mostOut = max(mostOut, nodes.count(where: { $0.judge.isOut }))
             }
         }
-        #expect(mostOut == 2 && nodes.map(\.state) == ["failing", "failing", "failing"])
+        #expect(mostOut == 2)
+        #expect(nodes.map(\.state) == ["failing", "failing", "failing"])
     }
 
     @Test func `recent outcomes expire, and the totals stay`() {

@@ -47,7 +47,8 @@ struct NodeScene {
 
     func setup(with file: ClusterConfiguration, join: [String] = []) throws -> NodeSetup {
         let logger = Logger(label: "n1") { _ in Capture(lines: logged) }
-        let (own, live) = (file.nodes[0], LiveSettings(file))
+        let own = file.nodes[0]
+        let live = LiveSettings(file)
         return try NodeSetup(file, own: own, addresses: OwnAddresses(own), join: join, live: live, logger: logger)
     }
 
@@ -64,7 +65,8 @@ struct NodeScene {
         _ body: (NodeReport) async throws -> Void
     ) async throws {
         let (storage, recovery) = try NodeStorage.open(setup) { _ in }
-        let (cluster, events) = (try await KnownCluster.find(setup, storage, nil), EventLog(setup))
+        let cluster = try await KnownCluster.find(setup, storage, nil)
+        let events = EventLog(setup)
         let members = ClusterMembers(cluster.members, setup, storage, nil, events) {}
         let loops = Shards(count: 1, uring: .never, pollsIfBusy: false)
         let node = try NodeRuntime(setup, storage, ShardInboxes(loops, setup.logger), nil, members, events)

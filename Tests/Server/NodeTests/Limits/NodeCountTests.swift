@@ -18,11 +18,13 @@ import Testing
     }
 
     @Test func `the shards share counts and rates, which stop at their limits`() {
-        let (usage, rate) = (NodeUsage(), RateLimit(perSecond: 2, burst: 2))
+        let usage = NodeUsage()
+        let rate = RateLimit(perSecond: 2, burst: 2)
         let taken = (0..<3).map { _ in
             [usage.syncs.increment(upTo: 2), usage.upgrades.take(rate, at: .zero + .seconds(9))]
         }
-        #expect(taken == [[true, true], [true, true], [false, false]] && usage.syncs.value == 2)
+        #expect(taken == [[true, true], [true, true], [false, false]])
+        #expect(usage.syncs.value == 2)
     }
 
     @Test func `bytes for a peer count until they have left the inbox`() {
@@ -46,7 +48,8 @@ import Testing
 
     @Test func `a refusal is logged with the number of those that were left out`() throws {
         let scene = try NodeScene()
-        let (log, reason) = (try scene.setup().refusalLog, ClientRefusal.allCases[0])
+        let log = try scene.setup().refusalLog
+        let reason = ClientRefusal.allCases[0]
         for second: UInt64 in [0, 1, 60] { log.note(reason, at: .zero + .seconds(second)) { "ann" } }
         log.noteAccepted(at: .zero) { "bob" }
         let line = "a client was turned away: ann reason=\(reason)"

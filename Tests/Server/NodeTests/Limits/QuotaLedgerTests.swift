@@ -57,7 +57,8 @@ import Testing
             }
             nodes.exchange()
         }
-        #expect(admitted >= 10 && admitted <= 10 + 2 * min(perReport, 10))
+        #expect(admitted >= 10)
+        #expect(admitted <= 10 + 2 * min(perReport, 10))
     }
 
     @Test("the clients of a hung node stop counting, and count again when it is back")
@@ -108,7 +109,8 @@ import Testing
     @Test("publishers get the quota's rate, whether they use one node or all", arguments: [1, 3])
     func rates(nodesInUse: Int) {
         let nodes = Nodes()
-        let (key, rate) = (QuotaKey(.namespacePublishes, []), RateLimit(perSecond: 100, burst: 100))
+        let key = QuotaKey(.namespacePublishes, [])
+        let rate = RateLimit(perSecond: 100, burst: 100)
         var published = 0
         for _ in 0..<1000 {
             for node in 0..<nodesInUse {
@@ -116,7 +118,8 @@ import Testing
             }
             nodes.exchange()
         }
-        #expect(published >= 2000 && published <= 2000 + 100 * nodesInUse)
+        #expect(published >= 2000)
+        #expect(published <= 2000 + 100 * nodesInUse)
         #expect((90...110).contains(nodes.ledgers[2].publications(of: key, rate, at: nodes.now)))
         #expect(nodes.ledgers[2].publications(of: key, rate, at: nodes.now + .seconds(2)) == 0)
     }
@@ -124,7 +127,8 @@ import Testing
     @Test("other nodes count every message of a batch")
     func batchCountsInFullElsewhere() {
         let nodes = Nodes()
-        let (key, rate) = (QuotaKey(.namespacePublishes, []), RateLimit(perSecond: 1, burst: 6))
+        let key = QuotaKey(.namespacePublishes, [])
+        let rate = RateLimit(perSecond: 1, burst: 6)
         func admits(_ count: Int, at node: Int) -> Bool {
             nodes.ledgers[node].publish([(key, rate)], count: count, at: nodes.now) == nil
         }
@@ -141,7 +145,8 @@ import Testing
 
     private func identity(_ user: String, _ roles: String..., from address: String = "") -> Identity {
         var claims = TokenClaims()
-        (claims.user, claims.roles) = (Array(user.utf8), roles)
+        claims.user = Array(user.utf8)
+        claims.roles = roles
         var identity = Identity(claims)
         identity.address = address
         return identity
@@ -163,7 +168,9 @@ import Testing
             cluster_publish_rate = 3
             """
         let quotas = ClusterQuotas(try load(text))
-        let (ann, bob, dan) = (identity("ann", "staff"), identity("bob", "staff"), identity("dan"))
+        let ann = identity("ann", "staff")
+        let bob = identity("bob", "staff")
+        let dan = identity("dan")
         let places = [ann, ann, ann, bob, bob, dan, dan].map { quotas.permit(of: $0, insteadOf: nil) }
         #expect(places.map { $0 != nil } == [true, true, false, true, false, true, false])
         #expect(quotas.permit(of: ann, insteadOf: places[0]) != nil)
@@ -180,7 +187,9 @@ import Testing
         let limits = "[limits]\ncluster_connections_per_user = 1\ncluster_publishes_per_user = 4\n"
         let rooms = "[[namespace]]\nprefix = 'a:'\ncluster_connections = 2\ncluster_publish_rate = 6"
         let quotas = ClusterQuotas(try load(limits + rooms))
-        let (prefix, ann, guest) = (Array("a:".utf8), identity("ann"), Identity())
+        let prefix = Array("a:".utf8)
+        let ann = identity("ann")
+        let guest = Identity()
         var places = [prefix, prefix, prefix, []].map { quotas.permit(inNamespace: $0) }
         places += [guest, guest, ann].map { quotas.permit(of: $0, insteadOf: nil) }
         let used: [Int] = ["ann", "bob"].flatMap { quotas.users(named: $0) }.map(\.used)
@@ -279,7 +288,8 @@ import Testing
     @Test("a peer gets up to 48 KiB at once, and a heartbeat every 250 ms; it counts for 2 s, and its debts for 4 s")
     func peerTiming() {
         var ledger = QuotaLedger()
-        let (key, rate) = (QuotaKey(.userPublishes, []), RateLimit(perSecond: 1, burst: 1))
+        let key = QuotaKey(.userPublishes, [])
+        let rate = RateLimit(perSecond: 1, burst: 1)
         for number in 100..<300 { _ = ledger.connect([(user("\(number)" + String(repeating: "x", count: 241)), 1)]) }
         ledger.link(to: NodeID(2), isUp: true)
         ledger.receive(QuotaUsage(rows: [QuotaUsage.Row(key, amount: 1 << 40)]), from: NodeID(2), at: .zero)

@@ -24,7 +24,10 @@ import Testing
     private func isElsewhere(_ hosts: String..., seeds: [String] = [], isCopy: Bool) -> Bool {
         let listed = hosts.enumerated().map { index, host in
             var node = ClusterConfiguration.Node()
-            (node.id, node.host, node.meshPort, node.gossipPort) = ("n\(index + 1)", host, 7946, 7947)
+            node.id = "n\(index + 1)"
+            node.host = host
+            node.meshPort = 7946
+            node.gossipPort = 7947
             return node
         }
         return MemberAddresses.isElsewhere(
@@ -72,7 +75,8 @@ import Testing
 
     @Test("an expected node that runs in another cluster for three seconds is a split brain, unlike a former member")
     func splitBrain() throws {
-        var (detector, list) = (SplitBrainDetector(), remembered)
+        var detector = SplitBrainDetector()
+        var list = remembered
         list.former = [FormerNode(id: NodeID(3), name: "n3")]
         let others = [try NodeScene.member(6, .down), try NodeScene.member(7, isJoining: true)]
         let seen = try (1...5).map { try NodeScene.member($0) } + others

@@ -14,7 +14,8 @@ import Testing
 /// What a node concludes from its peers, its disk and its role.
 @Suite(.ownThread) struct NodeStateTests {
     @Test func `only an authenticated peer can turn a node away, and a member refuses another cluster`() async throws {
-        let (scene, reason) = (try NodeScene(), "they belong to different clusters")
+        let scene = try NodeScene()
+        let reason = "they belong to different clusters"
         func bootstrap(_ node: NodeRuntime) -> Bootstrap {
             let search = ClusterSearch(node.setup, node.storage, now: .zero)
             return Bootstrap(search: search, node.storage, name: "n1", node.logger)
@@ -50,7 +51,8 @@ import Testing
 
     @Test func `a member without log files has lost records, which is never forgotten`() throws {
         let scene = try NodeScene()
-        let (setup, path) = (try scene.setup(), scene.directory.path)
+        let setup = try scene.setup()
+        let path = scene.directory.path
         let settings = LogSettings(setup.configuration)
         let (store, recovery) = try LogStore.open(disk: PosixDisk(), directory: path, settings: settings, seed: 1)
         let answers: [Bool] = try [false, true, false].map {
@@ -100,7 +102,8 @@ import Testing
                 guard let progress = await region.inspect()?.report.progress else { return false }
                 return progress.copying > 0 && progress.writable == 0 && progress.lagMilliseconds > 0
             }
-            let (readiness, primary) = (await region.readiness(), await region.primaryHealth())
+            let readiness = await region.readiness()
+            let primary = await region.primaryHealth()
             #expect([isBehind, readiness.isHealthy, primary.isHealthy] == [true, false, false])
         }
     }

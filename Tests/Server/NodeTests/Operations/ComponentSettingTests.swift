@@ -41,8 +41,10 @@ import Tokens
             [raft]; tick_ms = 20; control_election_ms = 800; max_inflight_messages = 3
             """
         let file = try load(text)
-        let (edge, core) = (try gateway(file), try broker(file))
-        let (hub, resp) = (core.hub, NodeRESPServer.settings(file, own: file.nodes[0], NodeID(1)))
+        let edge = try gateway(file)
+        let core = try broker(file)
+        let hub = core.hub
+        let resp = NodeRESPServer.settings(file, own: file.nodes[0], NodeID(1))
         expectEqual([edge.maxConnections, edge.redirectAbove, edge.reservedConnections], [101, 51, 11])
         expectEqual([edge.roomsPerConnection, edge.historyPage, edge.roomNameBytes], [5, 6, 20])
         #expect(edge.upgradeRate == RateLimit(perSecond: 4, burst: 4))
@@ -69,9 +71,11 @@ import Tokens
             [[namespace]]; prefix = ''; class = 'retained'; priority = 'critical'; anonymous_publish = true
             """
         let file = try load(isOn ? text : "")
-        let (edge, core) = (try gateway(file), try broker(file))
+        let edge = try gateway(file)
+        let core = try broker(file)
         let resp = NodeRESPServer.settings(file, own: file.nodes[0], NodeID(1))
-        let (rooms, policy) = (edge.namespaces[0], core.hub.namespaces.policy(for: RoomName("a")))
+        let rooms = edge.namespaces[0]
+        let policy = core.hub.namespaces.policy(for: RoomName("a"))
         let own: Set<RoomName> = [RoomName("l"), RoomName("m")]
         var switches: [Bool] = [edge.deniesByDefault, edge.needsTokenAtUpgrade, edge.allowsAnonymous]
         switches += [resp.restrictsDefaultUser, !resp.syncsOnDemand, rooms.isAudited, rooms.isCritical]
@@ -148,7 +152,8 @@ import Tokens
 
     @Test func `an API key that a reload has added cannot be removed by the next one`() throws {
         let setup = try scene.setup()
-        let (keys, without) = (NodeAPIKeys(setup, []), try load(""))
+        let keys = NodeAPIKeys(setup, [])
+        let without = try load("")
         for file in [without, try load("auth.api_key = 'k'")] { _ = try setup.live.apply(file) }
         #expect(throws: (any Error).self) { try setup.live.apply(without) }
         #expect(keys.hookKey == "k")
@@ -193,12 +198,23 @@ import Tokens
 
     @Test func `the sizes, attempts and timeouts of clients reach their edges`() throws {
         var file = try load("")
-        (file.limits.maxQueue, file.limits.httpHead, file.limits.httpBody, file.limits.writeMessages) = (1, 2, 3, 4)
-        (file.limits.ackWindow, file.limits.roomsPerUser, file.limits.cursorsPerUser) = (5, 6, 7)
-        (file.limits.handshakeTimeout, file.limits.idleTimeout) = (.seconds(1), .seconds(2))
-        (file.limits.slowTimeout, file.limits.closeTimeout) = (.seconds(3), .seconds(4))
-        (file.resp.queryBuffer, file.resp.maxBulk, file.resp.outputBuffer, file.resp.subscriberBuffer) = (1, 2, 3, 4)
-        let (edge, resp) = (try gateway(file), NodeRESPServer.settings(file, own: file.nodes[0], NodeID(1)))
+        file.limits.maxQueue = 1
+        file.limits.httpHead = 2
+        file.limits.httpBody = 3
+        file.limits.writeMessages = 4
+        file.limits.ackWindow = 5
+        file.limits.roomsPerUser = 6
+        file.limits.cursorsPerUser = 7
+        file.limits.handshakeTimeout = .seconds(1)
+        file.limits.idleTimeout = .seconds(2)
+        file.limits.slowTimeout = .seconds(3)
+        file.limits.closeTimeout = .seconds(4)
+        file.resp.queryBuffer = 1
+        file.resp.maxBulk = 2
+        file.resp.outputBuffer = 3
+        file.resp.subscriberBuffer = 4
+        let edge = try gateway(file)
+        let resp = NodeRESPServer.settings(file, own: file.nodes[0], NodeID(1))
         expectEqual([edge.maxQueue, edge.httpHead, edge.httpBody, edge.writeMessages], [1, 2, 3, 4])
         expectEqual([Int(edge.ackWindow), Int(edge.userLimits.rooms), Int(edge.userLimits.cursors)], [5, 6, 7])
         let times: [Interval] = [edge.handshakeTimeout, edge.idleTimeout, edge.slowTimeout, edge.closeTimeout]
@@ -207,8 +223,12 @@ import Tokens
         expectEqual([Int(resp.normalOutput.hard), Int(resp.pubsubOutput.hard)], [3, 4])
 
         var rooms = file.namespaces[0]
-        (rooms.ackTimeout, rooms.maxAttempts, rooms.countsDisconnects) = (.seconds(1), 2, false)
-        (rooms.isKeyed, rooms.keyTTL, rooms.maxKeys) = (true, .seconds(3), 4)
+        rooms.ackTimeout = .seconds(1)
+        rooms.maxAttempts = 2
+        rooms.countsDisconnects = false
+        rooms.isKeyed = true
+        rooms.keyTTL = .seconds(3)
+        rooms.maxKeys = 4
         var redelivery = RedeliveryRules(timeout: .seconds(1), attempts: 2, deadLetterRoom: [])
         redelivery.countsDisconnects = false
         let rules = GatewayNamespace(rooms, of: file, PrivatePrefixes(file))
@@ -218,12 +238,21 @@ import Tokens
 
     @Test func `the limits and delays of replication reach the broker`() throws {
         var file = try load("")
-        (file.raft.maxMessageBytes, file.raft.maxUncommittedBytes, file.raft.maxInflightBytes) = (1, 2, 3)
-        (file.cluster.parallelSyncs, file.cluster.parallelSyncsPerNode, file.cluster.syncRate) = (4, 1, 5)
-        (file.limits.pendingPublishes, file.limits.pendingBytes, file.log.cacheSize) = (6, 7, 1024)
-        (file.cluster.replaceAfter, file.cluster.syncInterval) = (.seconds(1), .seconds(2))
-        (file.keys.waiterLease, file.lifecycle.vacatedDelay) = (.seconds(3), .seconds(4))
-        (file.log.scrubInterval, file.limits.overloadDelay) = (.seconds(5), .seconds(6))
+        file.raft.maxMessageBytes = 1
+        file.raft.maxUncommittedBytes = 2
+        file.raft.maxInflightBytes = 3
+        file.cluster.parallelSyncs = 4
+        file.cluster.parallelSyncsPerNode = 1
+        file.cluster.syncRate = 5
+        file.limits.pendingPublishes = 6
+        file.limits.pendingBytes = 7
+        file.log.cacheSize = 1024
+        file.cluster.replaceAfter = .seconds(1)
+        file.cluster.syncInterval = .seconds(2)
+        file.keys.waiterLease = .seconds(3)
+        file.lifecycle.vacatedDelay = .seconds(4)
+        file.log.scrubInterval = .seconds(5)
+        file.limits.overloadDelay = .seconds(6)
         let core = try broker(file)
         let raft = core.dataRaft
         expectEqual([raft.maxEntriesBytesPerMessage, raft.maxUncommittedBytes, raft.maxInflightBytes], [1, 2, 3])

@@ -56,11 +56,14 @@ import Testing
 
     /// The settings of all components, as text.
     private func components(_ configuration: ClusterConfiguration) throws -> String {
-        let (id, own, logger) = (NodeID(1), configuration.nodes[0], Logger(label: "test"))
+        let id = NodeID(1)
+        let own = configuration.nodes[0]
+        let logger = Logger(label: "test")
         let nodes = [ClusterNode(id: id, name: "n1", host: "127.0.0.1", meshPort: 1, zone: "", weight: 1)]
         var broker = try BrokerSettings(configuration, node: id, nodes: nodes, controlVoters: [id], shard: 0, shards: 1)
         // The digests only compare the files of nodes.
-        (broker.seed, broker.digests) = (0, [:])
+        broker.seed = 0
+        broker.digests = [:]
         let live = LiveSettings(configuration)
         let setup = try NodeSetup(configuration, own: own, addresses: OwnAddresses(own), live: live, logger: logger)
         var gateway = GatewayConfiguration(setup, node: id, shard: 0)

@@ -97,9 +97,15 @@ import Testing
     @Test("the metrics of brokers add up all shards, and those of replication cover owned partitions and members")
     func metrics() async throws {
         var shards: [BrokerStatus] = [shard(0, operations: 5), shard(1, operations: 2)]
-        (shards[0].overload.limited, shards[1].overload.bottlenecks, shards[1].overload.rejected) = ([.low], [.log], 3)
-        (shards[0].largestTables, shards[1].largestTables, shards[0].clockSkews) = (4, 9, [(NodeID(1), -1500)])
-        (shards[0].partitions[0].lastIndex, shards[0].partitions[0].applied, shards[1].partitions[0].load) = (9, 3, nil)
+        shards[0].overload.limited = [.low]
+        shards[1].overload.bottlenecks = [.log]
+        shards[1].overload.rejected = 3
+        shards[0].largestTables = 4
+        shards[1].largestTables = 9
+        shards[0].clockSkews = [(NodeID(1), -1500)]
+        shards[0].partitions[0].lastIndex = 9
+        shards[0].partitions[0].applied = 3
+        shards[1].partitions[0].load = nil
         shards[0].partitions[0].lags = [(NodeID(2), 8)]
         shards[0].peers = (2...4).map { BrokerStatus.Peer(id: NodeID($0), isUp: true, isSuspected: $0 == 3) }
         let expected: [String: Double] = [
@@ -144,12 +150,16 @@ import Testing
         let events: [KeyUseCounts.Event] = [.hit, .miss, .expiry, .eviction, .invalidation]
         for (index, event) in events.enumerated() { for _ in 0...index { busy.keys.uses.add(event) } }
         busy.keys.categories = ["a": busy.keys.uses]
-        (busy.keys.maxMemory, busy.inFlight.bytes, busy.logTimeLead, busy.hot) = (6, 7, .seconds(8), [PartitionID(0)])
+        busy.keys.maxMemory = 6
+        busy.inFlight.bytes = 7
+        busy.logTimeLead = .seconds(8)
+        busy.hot = [PartitionID(0)]
         busy.partitions[0].owner = NodeID(1)
         busy.partitions[0].load?.bytes = 9
         busy.counters.scheduledLateness.add(Interval.seconds(10))
         var idle = shard(1)
-        (idle.partitions[0].owner, idle.partitions[0].isDegraded) = (NodeID(2), true)
+        idle.partitions[0].owner = NodeID(2)
+        idle.partitions[0].isDegraded = true
         // The shards share one in-flight budget, which therefore counts once.
         let expected: [String: Double] = [
             "keys_hits_total": 2, "keys_misses_total": 4, "keys_expired_total": 6, "keys_evicted_total": 8,

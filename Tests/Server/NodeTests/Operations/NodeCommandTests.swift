@@ -107,7 +107,9 @@ import Tokens
 
     @Test func `a drain is announced, can be undone until the node stops, and then is hastened`() async throws {
         let scene = try NodeScene()
-        let (setup, leads, drains) = (try scene.setup(), Shared<[Bool]>([]), Shared<[Bool]>([]))
+        let setup = try scene.setup()
+        let leads = Shared<[Bool]>([])
+        let drains = Shared<[Bool]>([])
         let drain = NodeDrain(
             edges: [],
             leadership: NodeDrain.Leadership(
@@ -134,10 +136,12 @@ import Tokens
         }
         let readiness = await drain.readiness { .healthy }
         await drain.finish {}
-        let (report, outcome) = (await drain.report(), await drain.cancel())
+        let report = await drain.report()
+        let outcome = await drain.cancel()
         let budget: UInt64 = report?.budgetMilliseconds ?? .max
         #expect(budget < 3_600_000)
-        #expect(readiness == .unhealthy("draining") && outcome == .refused("the node is stopping"))
+        #expect(readiness == .unhealthy("draining"))
+        #expect(outcome == .refused("the node is stopping"))
         #expect(drains.value == [true, false, true])
         withExtendedLifetime(scene) { #expect(leads.value == [false, true, false]) }
     }
@@ -155,7 +159,8 @@ import Tokens
     func systemd() async {
         // In a separate process, no other test sees the variable.
         await #expect(processExitsWith: .success) {
-            let (name, listener) = ("vencejo-\(getpid())", socket(AF_UNIX, Int32(SOCK_DGRAM.rawValue), 0))
+            let name = "vencejo-\(getpid())"
+            let listener = socket(AF_UNIX, Int32(SOCK_DGRAM.rawValue), 0)
             // The address family, and a name in the abstract namespace.
             let address = withUnsafeBytes(of: sa_family_t(AF_UNIX)) { Array($0) } + Array("\0\(name)".utf8)
             _ = address.withUnsafeBytes {
@@ -173,7 +178,8 @@ import Tokens
     }
 
     @Test func `a probe is given up after two seconds, and a change of the records after five`() async throws {
-        let (scene, ended) = (try NodeScene(), Shared<[String]>([]))
+        let scene = try NodeScene()
+        let ended = Shared<[String]>([])
         try await scene.serve(scene.setup("cluster = { mode = 'standalone', partitions = 1 }"), awaitsCluster: true) {
             report in
             let node = report.node

@@ -23,14 +23,23 @@ import Testing
 
     @Test func `the live lane of a link counts what the bulk lane does not`() {
         var link = LinkStatistics(name: "n2")
-        (link.bytesIn, link.bytesOut, link.bulkBytesOut, link.messagesOut, link.bulkMessagesOut) = (1, 10, 3, 6, 2)
+        link.bytesIn = 1
+        link.bytesOut = 10
+        link.bulkBytesOut = 3
+        link.messagesOut = 6
+        link.bulkMessagesOut = 2
         let lanes: [String: Double] = [
             "mesh_link_up n2": 0, "mesh_link_bytes_in_total n2": 1, "mesh_lane_bytes_out_total live n2": 7,
             "mesh_lane_bytes_out_total bulk n2": 3, "mesh_lane_messages_out_total live n2": 4,
         ]
         expect(NodeMetrics.links, of: NodeMetrics.Mesh(links: [link], failedHandshakes: 0), lanes)
-        (link.messagesIn, link.queuedBytes, link.bulkQueuedBytes, link.bulkQueuedMessages) = (11, 12, 13, 14)
-        (link.bulkDropped, link.connects, link.overflows) = (15, 16, 17)
+        link.messagesIn = 11
+        link.queuedBytes = 12
+        link.bulkQueuedBytes = 13
+        link.bulkQueuedMessages = 14
+        link.bulkDropped = 15
+        link.connects = 16
+        link.overflows = 17
         let rest: [String: Double] = [
             "mesh_link_messages_in_total n2": 11, "mesh_link_queue_bytes n2": 12, "mesh_lane_queue_bytes live n2": 12,
             "mesh_lane_queue_bytes bulk n2": 13, "mesh_bulk_queue_messages n2": 14, "mesh_bulk_dropped_total n2": 15,
@@ -63,7 +72,8 @@ import Testing
         configuration.heartbeats[0].name = "alias"
         configuration.heartbeats[1].name = "patient"
         configuration.heartbeats[1].pingTimeout = .seconds(11)
-        var (shard, pings) = (GatewayMetrics(), PingStatistics())
+        var shard = GatewayMetrics()
+        var pings = PingStatistics()
         pings.timeouts = 3
         shard.pings[.init(pingInterval: .seconds(15), pingTimeout: .seconds(10))] = pings
         let figures = NodeScene.figures(SessionMetrics.all, of: SessionMetrics([shard, shard], [], configuration))
@@ -72,10 +82,17 @@ import Testing
     }
 
     @Test func `a region has a lag only while it has a standby`() {
-        var (report, links) = (RegionReport(role: .primary), RegionLinkStatistics())
-        (report.generation, report.peerID, report.progress.copying) = (2, "peer", 3)
-        (report.progress.lagMilliseconds, report.progress.lagBytes) = (1500, 4)
-        (links.linkedNodes, links.bytesSent, links.bytesReceived, links.dropped) = (5, 6, 7, 8)
+        var report = RegionReport(role: .primary)
+        var links = RegionLinkStatistics()
+        report.generation = 2
+        report.peerID = "peer"
+        report.progress.copying = 3
+        report.progress.lagMilliseconds = 1500
+        report.progress.lagBytes = 4
+        links.linkedNodes = 5
+        links.bytesSent = 6
+        links.bytesReceived = 7
+        links.dropped = 8
         var metrics: RegionMetrics { RegionMetrics(report: report, links: links, expiry: nil, objective: .seconds(9)) }
         let expected: [String: Double] = [
             "region_role primary": 1, "region_role fenced": 0, "region_generation": 2, "region_paired": 1,
@@ -85,7 +102,8 @@ import Testing
         ]
         expect(RegionMetrics.all, of: metrics, expected)
         for (role, peer) in [(RegionReport.Role.fenced, "peer"), (.primary, nil)] {
-            (report.role, report.peerID) = (role, peer)
+            report.role = role
+            report.peerID = peer
             #expect(NodeScene.figures(RegionMetrics.all, of: metrics)["region_lag_seconds"] == nil)
         }
     }
@@ -114,7 +132,10 @@ import Testing
             expect(ClusterMetrics.backups, of: node.records.backups.withLock { $0 }, backups)
             #expect(node.events.latest(9).dropFirst().map(\.time) == [9000, 9500])
             var shard = RESPMetrics()
-            (shard.connections, shard.blocked, shard.commandsTotal, shard.bigReplies) = (2, 3, 4, 5)
+            shard.connections = 2
+            shard.blocked = 3
+            shard.commandsTotal = 4
+            shard.bigReplies = 5
             let info: [String: Double] = [
                 "connected_clients": 4, "blocked_clients": 6, "total_commands_processed": 8, "memory_used": 1,
                 "resp_big_key_replies_total": 10,
@@ -143,7 +164,8 @@ import Testing
     }
 
     @Test func `a failed save leaves the changes unsaved`() {
-        let (saves, group) = (KeySaves(), GroupID(rawValue: 1))
+        let saves = KeySaves()
+        let group = GroupID(rawValue: 1)
         let reports = [true, false].map { isGood in
             saves.observe(shard: 0, changes: [(group, 10)], isBlocked: isGood)
             saves.began(group, changes: isGood ? 4 : 9)
@@ -159,7 +181,8 @@ import Testing
     @Test func `a new cluster is pointed out for an hour`() async throws {
         try await NodeScene().run { node in
             node.execute(.cluster(ClusterID(high: 1, low: 2)), controlVersion: 1)
-            let (directory, members) = (node.storage.directory, node.members.list.nodes)
+            let directory = node.storage.directory
+            let members = node.members.list.nodes
             for (seconds, age) in [(119, "119 s"), (3599, "59 min"), (3600, nil)] as [(UInt64, String?)] {
                 let time = directory.record.founded + seconds * 1000
                 let all = NodeWarnings.now(node.configuration, members: members, directory: directory, at: time)
@@ -199,11 +222,20 @@ import Testing
             "messages_replayed_total": \.replayed,
         ]
         NodeScene.expectSums(NodeMetrics.gateway, of: GatewayMetrics(), counters)
-        var (shard, hook) = (GatewayMetrics(), ForwarderMetrics())
-        (hook.delivered, hook.failures, hook.deadLetters, hook.missed, hook.backlogBytes) = (1, 2, 3, 4, 5)
+        var shard = GatewayMetrics()
+        var hook = ForwarderMetrics()
+        hook.delivered = 1
+        hook.failures = 2
+        hook.deadLetters = 3
+        hook.missed = 4
+        hook.backlogBytes = 5
         shard.forwarders = ["a": hook, "b": hook]
-        (shard.lastPong, shard.recoveries.complete, shard.recoveries.incomplete) = (9000, 1, 2)
-        (shard.closedByCode, shard.refusedByStatus, shard.deflateTime) = ([1000: 3], [503: 4], .seconds(5))
+        shard.lastPong = 9000
+        shard.recoveries.complete = 1
+        shard.recoveries.incomplete = 2
+        shard.closedByCode = [1000: 3]
+        shard.refusedByStatus = [503: 4]
+        shard.deflateTime = .seconds(5)
         shard.handshakes.add(Interval.seconds(1), count: 3)
         shard.cleanups.add(Interval.seconds(1), count: 4)
         let expected: [String: Double] = [
@@ -255,8 +287,14 @@ import Testing
 
     @Test func `the log reports each of its statistics`() async throws {
         var all = LogStatistics()
-        (all.syncs, all.records, all.entries, all.plainBytes, all.storedBytes) = (1, 2, 3, 4, 5)
-        (all.segmentBytes, all.segmentFiles, all.unflushedBytes) = (6, 7, 8)
+        all.syncs = 1
+        all.records = 2
+        all.entries = 3
+        all.plainBytes = 4
+        all.storedBytes = 5
+        all.segmentBytes = 6
+        all.segmentFiles = 7
+        all.unflushedBytes = 8
         let expected: [String: Double] = [
             "log_syncs_total": 1, "log_records_total": 2, "log_entries_total": 3, "log_plain_bytes_total": 4,
             "log_stored_bytes_total": 5, "log_segment_bytes": 6, "log_segment_files": 7, "log_unflushed_bytes": 8,

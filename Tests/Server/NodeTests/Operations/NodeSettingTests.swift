@@ -22,7 +22,8 @@ import Tokens
     init() throws { scene = try NodeScene() }
 
     @Test func `a reload replaces signing keys and API keys, but cannot turn them off`() async throws {
-        let (tokens, api) = ("auth.token_secret = 'new-\(secret)'\n", "auth.api_key = 'api-\(secret)'\n")
+        let tokens = "auth.token_secret = 'new-\(secret)'\n"
+        let api = "auth.api_key = 'api-\(secret)'\n"
         let setup = try scene.setup("auth.token_secret = '\(secret)'\n" + api)
         let keys = NodeAPIKeys(setup, [])
         for (text, reason) in [
@@ -30,7 +31,8 @@ import Tokens
             (tokens + api + "auth.token_keys = 'https://127.0.0.1:1/keys'", "changing the URL"),
         ] {
             let failure = await NodeScene.failure { _ = try setup.live.apply(scene.configuration(text)) }
-            #expect(failure.contains(reason) && keys.hookKey == "api-\(secret)")
+            #expect(failure.contains(reason))
+            #expect(keys.hookKey == "api-\(secret)")
         }
         _ = try setup.live.apply(scene.configuration(tokens + api + "auth.hook_key = 'hook-\(secret)'"))
         let signed = try [secret, "new-\(secret)"].map { try TokenKeys.sign(Array(#"{"sub":"a"}"#.utf8), secret: $0) }
@@ -42,19 +44,25 @@ import Tokens
     func `certificates are reloaded, and a bad file is reported with its setting`() async throws {
         let files = try Certificates()
         var new = try scene.configuration()
-        (new.tls.certificates, new.tls.keys) = ([files.path("server.crt")], [files.path("server.key")])
+        new.tls.certificates = [files.path("server.crt")]
+        new.tls.keys = [files.path("server.key")]
         let live = LiveSettings(new)
         let tls = try #require(try ClientCertificates(new, live)).tls
         let first = tls.current
         _ = try live.apply(new)
         let failure = await NodeScene.failure { _ = try live.apply(scene.configuration()) }
-        #expect(tls.current !== first && failure.contains("requires a restart"))
-        (new.region.peers, new.region.connections, new.region.secondarySecret) = (["192.0.2.1"], 5, .init("old"))
-        (new.region.tlsAuthorities, new.region.tlsCertificate) = (files.path("ca.crt"), files.path("client.crt"))
+        #expect(tls.current !== first)
+        #expect(failure.contains("requires a restart"))
+        new.region.peers = ["192.0.2.1"]
+        new.region.connections = 5
+        new.region.secondarySecret = .init("old")
+        new.region.tlsAuthorities = files.path("ca.crt")
+        new.region.tlsCertificate = files.path("client.crt")
         new.region.tlsKey = files.path("client.key")
         let links = try RegionLinkSettings(new.region)
         #expect("\(links.peers.map(\.port)) \(links.connections) \(links.secondarySecret.count)" == "[7950] 5 3")
-        (new.tls.clientAuthorities, new.auth.tokenKeys) = (files.path("none"), files.path("none"))
+        new.tls.clientAuthorities = files.path("none")
+        new.auth.tokenKeys = files.path("none")
         new.region.tlsKey = files.path("none")
         let settings = withExtendedLifetime(files) { NodeWarnings.files(new).map { $0.prefix { !": ".contains($0) } } }
         #expect(settings == ["tls.client_ca", "auth.token_keys", "region.tls_key"])
@@ -123,9 +131,13 @@ import Tokens
         var gateway = GatewayConfiguration()
         ChatDemo(open)?.install(in: &gateway, under: open)
         let rooms = try #require(gateway.namespaces.last)
-        #expect(rooms.prefix == Array("demo:".utf8) && rooms.presence.answers && rooms.presence.dataBytes == 512)
-        var (unread, unwritten) = (open, open)
-        (unread.namespaces[0].anonymousSubscribe, unwritten.namespaces[0].anonymousPublish) = (false, false)
+        #expect(rooms.prefix == Array("demo:".utf8))
+        #expect(rooms.presence.answers)
+        #expect(rooms.presence.dataBytes == 512)
+        var unread = open
+        var unwritten = open
+        unread.namespaces[0].anonymousSubscribe = false
+        unwritten.namespaces[0].anonymousPublish = false
         open.nodes.append(open.nodes[0])
         open.nodes[1].host = "192.0.2.1"
         #expect([unread, unwritten, open].allSatisfy { ChatDemo($0) == nil })
@@ -133,16 +145,23 @@ import Tokens
 
     @Test func `the settings of links, regions and outgoing requests reach their components`() throws {
         var file = try scene.configuration("http_client = { connect_timeout = '1s', idle_timeout = '2s' }")
-        (file.mesh.queue, file.mesh.bulkQueue, file.mesh.bulkAhead, file.httpClient.maxResponseSize) = (1, 2, 3, 5)
-        (file.region.initialRole, file.region.retainedLog, file.region.switchOverTimeout) = (.standby, 7, .seconds(9))
+        file.mesh.queue = 1
+        file.mesh.bulkQueue = 2
+        file.mesh.bulkAhead = 3
+        file.httpClient.maxResponseSize = 5
+        file.region.initialRole = .standby
+        file.region.retainedLog = 7
+        file.region.switchOverTimeout = .seconds(9)
         file.region.peerID = ClusterID(high: 1, low: 2).description
         let mesh = try [1, 200].map { try MeshSettings(file.mesh, keepalive: .milliseconds($0), farewell: .zero) }
         #expect([mesh[0].maxQueue, mesh[0].maxBulkQueue, mesh[0].bulkAhead] == [1, 2, 3])
-        let (region, http) = (RegionSettings(file.region), file.httpClientOptions(connections: 4))
+        let region = RegionSettings(file.region)
+        let http = file.httpClientOptions(connections: 4)
         let times = mesh.map(\.maxSilence) + [region.switchOverTimeout, http.connectTimeout, http.idleTimeout]
         #expect(times.map { $0?.seconds } == [3, 6, 9, 1, 2])
         #expect([region.retainedBytes, http.bodyMax, http.connections] == [7, 5, 4])
-        #expect(region.startsAsStandby && region.expectedPeer == ClusterID(high: 1, low: 2))
+        #expect(region.startsAsStandby)
+        #expect(region.expectedPeer == ClusterID(high: 1, low: 2))
     }
 
     @Test func `only two automatic shards with one partition of keys keep Redis clients together`() throws {

@@ -14,7 +14,9 @@ import Testing
         defer { withExtendedLifetime(directory) {} }
         let store = try LogStore.open(disk: PosixDisk(), directory: directory.path + "/data", seed: 1).store
         defer { try? store.close() }
-        var (file, known, fullWrites) = (RecordsFile(), ClusterRecords(), 0)
+        var file = RecordsFile()
+        var known = ClusterRecords()
+        var fullWrites = 0
         func save(_ records: ClusterRecords) throws {
             file.note(records, since: known, records.changes(since: known))
             known = records

@@ -79,9 +79,11 @@ import Testing
     }
 
     @Test func `a restarted node knows its members and their disks, and hears that its own went back`() async throws {
-        let (scene, mark) = (try NodeScene(), DiskWatermark(incarnation: 9 << 32, record: 1))
+        let scene = try NodeScene()
+        let mark = DiskWatermark(incarnation: 9 << 32, record: 1)
         try await scene.run { node in
-            let (nodes, former) = (node.members.list.nodes + [other], [FormerNode(id: NodeID(3), name: "n3")])
+            let nodes = node.members.list.nodes + [other]
+            let former = [FormerNode(id: NodeID(3), name: "n3")]
             node.members.adopt(MemberList(nodes: nodes, former: former, featureLevel: 3), version: 5)
             // A replica that replays its log reports old lists.
             node.members.adopt(MemberList(nodes: [nodes[0]]), version: 4)
@@ -92,7 +94,8 @@ import Testing
             #expect(NodeScene.events(of: node) == events)
         }
         try await scene.run { node in
-            #expect(node.members.list.gossip.values.map(\.host) == ["192.0.2.2"] && node.storage.incarnation == 2)
+            #expect(node.members.list.gossip.values.map(\.host) == ["192.0.2.2"])
+            #expect(node.storage.incarnation == 2)
             let search = ClusterSearch(node.setup, node.storage, now: .zero)
             let bootstrap = Bootstrap(search: search, node.storage, name: "n1", node.logger)
             for (id, reason) in [2: "admitted", 5: "replaced", 3: "given up", 4: "(yet)"] as [UInt64: String] {
@@ -126,7 +129,8 @@ import Testing
             let shared = seen.map { "\(node.disk.note($0.0, of: $0.shard, at: .zero)) \(node.disk.hasSpace)" }
             #expect(shared == ["slow true", "slow true", "full false", "slow true", "well true"])
             unlink(scene.directory.path + "/LOCK")
-            #expect(node.disk.note(.well, of: 0, at: .zero + .seconds(1)) == .full && node.disk.isGone)
+            #expect(node.disk.note(.well, of: 0, at: .zero + .seconds(1)) == .full)
+            #expect(node.disk.isGone)
             let events = NodeScene.events(of: node).map { $0.dropFirst(6).prefix(13) }
             #expect(events == ["the disk is s", "no disk space", "there is spac", "the data dire"])
         }
@@ -197,7 +201,9 @@ import Testing
         ]
         let archive = TailArchive(in: scene.directory.path, roomPartitions: 1, logger: try scene.setup().logger)
         for (number, data, expected) in cases {
-            let (id, entries, isSaved) = (PartitionID(number), [Entry(term: 1, index: 42, data: data)], Shared(false))
+            let id = PartitionID(number)
+            let entries = [Entry(term: 1, index: 42, data: data)]
+            let isSaved = Shared(false)
             let tail = DivergedTail(partition: id, generation: 3, entries: entries, isTruncated: number == 1)
             archive.save(tail) { isSaved.change { $0 = true } }
             try #require(try await eventually(within: 30) { isSaved.value })

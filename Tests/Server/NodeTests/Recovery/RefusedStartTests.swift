@@ -31,7 +31,8 @@ import Testing
         var configuration = try scene.configuration(pinned)
         configuration.nodes[0].id = "new"
         configuration.nodes[0].dataDirectory = scene.directory.path + "/data"
-        let (setup, before) = (try scene.setup(with: configuration), try files(scene))
+        let setup = try scene.setup(with: configuration)
+        let before = try files(scene)
         let failure = BackupSample.failure { try NodeStorage.open(setup) { _ in } }
         #expect(failure.contains("belongs to cluster \(identity), and cluster.id says"))
         #expect(try files(scene) == before)
@@ -60,7 +61,8 @@ import Testing
     }
 
     @Test func `a log whose groups folder is an empty mount point is refused, until its files count as lost`() throws {
-        let (folder, group) = (try TemporaryDirectory(), GroupID(rawValue: 1))
+        let folder = try TemporaryDirectory()
+        let group = GroupID(rawValue: 1)
         defer { withExtendedLifetime(folder) {} }
         var settings = LogSettings()
         settings.walFileSize = 4096

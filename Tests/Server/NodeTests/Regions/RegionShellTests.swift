@@ -23,8 +23,10 @@ import Testing
     func merging() throws {
         func report(revision: UInt64 = 2, partitions: Int, lag: UInt64) -> RegionReport {
             var report = RegionReport(role: revision == 2 ? .standby : .primary)
-            (report.revision, report.progress.partitions) = (revision, partitions)
-            (report.progress.lagMilliseconds, report.progress.lagBytes) = (lag, lag)
+            report.revision = revision
+            report.progress.partitions = partitions
+            report.progress.lagMilliseconds = lag
+            report.progress.lagBytes = lag
             report.progress.completeUntil = 100 - lag
             return report
         }

@@ -32,8 +32,11 @@ final class BackupAttempt {
     private var holders: Replies<[GroupID: LogIndex]> = []
 
     init(_ cluster: SimulatedCluster, since last: StoredBackup?, isFinal: Bool, seed: UInt64) {
-        (self.cluster, self.last, self.isFinal) = (cluster, last, isFinal)
-        (id, random) = (seed | 1, Xoshiro256(seed: seed))
+        self.cluster = cluster
+        self.last = last
+        self.isFinal = isFinal
+        id = seed | 1
+        random = Xoshiro256(seed: seed)
     }
 
     private var folder: String { "/disk/backup-\(id)" }
@@ -206,7 +209,8 @@ final class BackupAttempt {
 
     private func write(_ plan: BackupPlan, _ header: BackupHeader) throws -> StoredBackup {
         var (header, writer, pieces) = (header, BackupWriter(), [BackupPiece]())
-        (header.since, header.sinceTime) = (last?.verified.header.id, last?.cut.time)
+        header.since = last?.verified.header.id
+        header.sinceTime = last?.cut.time
         let (verifier, digest) = try (BackupVerifier(), SHA256())
         var stream = writer.header(header)
         var isComplete: [Bool] = []

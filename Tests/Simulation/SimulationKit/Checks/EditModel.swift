@@ -77,7 +77,8 @@ final class EditModel {
 
         init(_ state: PartitionState) {
             let head = state.head(of: EditModel.room)
-            (epoch, end) = (head.epoch, head.next - 1)
+            epoch = head.epoch
+            end = head.next - 1
             (isEditable, isActive) = (state.isEditable(EditModel.room), state.copy.mode == .active)
         }
     }

@@ -120,7 +120,8 @@ struct FinalChecks {
                     simulation.messages.observe(message, in: room, at: Position(epoch: head.epoch, offset: offset))
                     // Retention deletes whole runs of messages, but for readers each message expires individually.
                     if publication.timestamp < state.horizon(of: room, at: latest) {
-                        (log.floor, log.entries) = (offset, [])
+                        log.floor = offset
+                        log.entries = []
                     } else {
                         log.entries.append(ReplicaLog.Entry(offset: offset, message: message))
                     }

@@ -125,7 +125,8 @@ final class Browser: CentrifugoClient {
     private var mayEnd: Bool { simulation.mayBeginEpoch(room) || last ?? 0 == 0 }
 
     private func subscribe() {
-        (gap, document) = (nil, [])
+        gap = nil
+        document = []
         guard !isStuck else { return say(#"{"id":2,"subscribe":{"channel":"\#(room)","ack":{"cursor":"stuck"}}}"#) }
         let position = last.map { #","recover":true,"offset":\#($0),"epoch":"\#(String(epoch, radix: 16))""# } ?? ""
         let filter = hasFilter ? #","tf":\#(MessageLedger.filter)"# : ""

@@ -22,8 +22,12 @@ final class Connection {
     private(set) weak var client: Client?
 
     init(number: UInt32, node: SimulatedNode, shard: Int, client: Client) {
-        (self.number, self.node, self.shard, self.client) = (number, node, shard, client)
-        (life, generation) = (node.life, node.cluster.primaryGeneration)
+        self.number = number
+        self.node = node
+        self.shard = shard
+        self.client = client
+        life = node.life
+        generation = node.cluster.primaryGeneration
     }
 
     /// The cluster has been the primary ever since the connection was opened, so its reads are linearizable.

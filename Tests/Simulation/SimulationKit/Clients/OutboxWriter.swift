@@ -148,10 +148,15 @@ final class OutboxWriter: Client {
             var rooms = [random.pick(OutboxWriter.rooms)]
             var (method, payload) = ("publish", #"{"channel":"\#(rooms[0])","data":{"n":\#(message)}}"#)
             switch random.below(16) {
-            case 0: (method, rooms) = ("unheard_of", [])
-            case 1: (payload, rooms) = ("{", [])
+            case 0:
+                method = "unheard_of"
+                rooms = []
+            case 1:
+                payload = "{"
+                rooms = []
             case 2, 3:
-                (method, rooms) = ("broadcast", OutboxWriter.rooms)
+                method = "broadcast"
+                rooms = OutboxWriter.rooms
                 payload = #"{"channels":\#(rooms),"data":{"n":\#(message)}}"#
             default: break
             }
@@ -192,7 +197,8 @@ final class OutboxWriter: Client {
             let undeleted = Set(table.filter { request.deleting.contains($0.key) }.map(\.key.id))
             let rows = table.filter { !request.skipping.contains($0.key.id) && !undeleted.contains($0.key.id) }
             var page = OutboxPage(rows: Array(rows.prefix(request.limit)), lowestID: table.first?.key.id)
-            (page.undeleted, page.columns) = (undeleted, columns)
+            page.undeleted = undeleted
+            page.columns = columns
             reply(.success(page))
         }
     }

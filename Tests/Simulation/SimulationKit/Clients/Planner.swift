@@ -43,7 +43,8 @@ final class Planner: Client {
 
     private func send(_ operation: RoomOperation, about message: UInt64) {
         let command = command()
-        (requests[command], fates[message]) = (message, .unknown)
+        requests[command] = message
+        fates[message] = .unknown
         request { $0.hub.perform(RequestToken(session: $1, command: command), operation) }
     }
 

@@ -64,7 +64,9 @@ class RESPClient: Client, StreamClient {
     /// The outcome of unanswered commands is unknown.
     func ended(_ stream: SimulatedStream) {
         guard self.stream === stream else { return }
-        (self.stream, connection, request) = (nil, nil, nil)
+        self.stream = nil
+        connection = nil
+        request = nil
         forgetSession()
     }
 

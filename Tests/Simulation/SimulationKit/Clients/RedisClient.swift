@@ -30,7 +30,8 @@ final class RedisClient: RESPClient {
     private var isTracking = false
 
     init(_ simulation: Simulation, _ role: Role, usesScripts: Bool = false) {
-        (self.role, self.usesScripts) = (role, usesScripts)
+        self.role = role
+        self.usesScripts = usesScripts
         most = simulation.redisRandom.pick(10...30) * (usesScripts ? 4 : 1)
         super.init(simulation)
     }
@@ -69,7 +70,8 @@ final class RedisClient: RESPClient {
     // MARK: Requests
 
     private func ask() {
-        (asked, messages) = (asked + 1, [])
+        asked = asked + 1
+        messages = []
         switch role {
         case .pipeline: count()
         case .transaction: if random.chance(1, in: 3) { readPair() } else { raisePair() }

@@ -21,7 +21,8 @@ final class ReplicaReader: Client {
     private var pending: (command: UInt64, node: Broker?, least: Int)?
 
     init(_ simulation: Simulation, _ counter: Counter, writes: Bool) {
-        (self.counter, self.writes) = (counter, writes)
+        self.counter = counter
+        self.writes = writes
         super.init(simulation)
     }
 

@@ -189,7 +189,8 @@ final class Subscriber: Client {
             if simulation.clientRandom.chance(1, in: 2) { disconnect(isAbrupt: false) }
             return nil
         }
-        (phase, heard) = (.subscribed, [])
+        phase = .subscribed
+        heard = []
         guard isStored else { return nil }
         let before = last
         simulation.trace.line(simulation.now) {

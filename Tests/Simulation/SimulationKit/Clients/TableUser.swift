@@ -32,7 +32,9 @@ final class TableUser: Client {
 
     private func step() {
         if connection == nil, connect() != nil {
-            (picture, rows, position) = (nil, [:], nil)
+            picture = nil
+            rows = [:]
+            position = nil
             read(after: [])
         } else if !isStopped, simulation.clientRandom.chance(1, in: 30) {
             disconnect(isAbrupt: true)

@@ -38,7 +38,9 @@ final class Visitor: Client {
     private func arrive() {
         guard let connection = connect() else { return }
         name = Array("\(number).\(connection.number)".utf8)
-        (picture, greeted, isAsking) = (nil, [], false)
+        picture = nil
+        greeted = []
+        isAsking = false
         let member = PresenceMember(
             client: name[...],
             user: [],

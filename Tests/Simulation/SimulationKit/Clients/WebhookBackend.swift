@@ -51,7 +51,8 @@ final class WebhookBackend: Client {
         settings.batchSize = random.pick([1, 5, 100])
         settings.backlogLimit = random.pick([0, 2000, WebhookBackend.largeBacklog, WebhookBackend.largeBacklog])
         failuresIn16 = random.pick([1, 2, 5])
-        (self.prefix, self.random) = (prefix, random)
+        self.prefix = prefix
+        self.random = random
         super.init(simulation)
     }
 

@@ -25,7 +25,8 @@ struct ShardMail {
     mutating func endDelay() {
         guard let shard = slowShard else { return }
         for message in held { ready.append((shard, message)) }
-        (slowShard, held) = (nil, [])
+        slowShard = nil
+        held = []
     }
 
     mutating func next() -> (to: Int, message: ShardMessage)? { ready.popFirst() }

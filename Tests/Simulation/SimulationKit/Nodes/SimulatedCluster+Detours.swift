@@ -10,7 +10,8 @@ extension SimulatedCluster {
     func followRoutes(of node: SimulatedNode) {
         guard node.takesDetours else { return }
         for peer in nodes where peer !== node && !peer.isOutside {
-            let (a, b) = (node.index, peer.index)
+            let a = node.index
+            let b = peer.index
             if a < b, network.pairs[network.pair(a, b)].carrier != nil,
                 // Without its acknowledgements, TCP stalls in the other direction too.
                 node.routes[b].needsDirectLink(heard: min(heard(peer, at: node), heard(node, at: peer)), at: now)
@@ -77,7 +78,8 @@ extension SimulatedCluster {
         var core = staying.filter { $0.takesDetours && !$0.isAbandoned }
         guard core.count >= 3 else { return body() }
         faultRandom.shuffle(&core)
-        let (a, b) = (core[0].index, core[1].index)
+        let a = core[0].index
+        let b = core[1].index
         let directions = faultRandom.chance(1, in: 2) ? [(a, b)] : [(a, b), (b, a)]
         log { "link \(a + 1)-\(b + 1) stays blocked" }
         for (from, to) in directions { cut(from: from, to: to) }

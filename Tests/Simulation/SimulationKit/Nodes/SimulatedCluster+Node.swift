@@ -337,9 +337,12 @@ extension SimulatedCluster {
     /// Lets the node's brokers settle and carries out everything that they ask for.
     func drain(_ node: SimulatedNode) {
         for broker in node.brokers { broker.resumeApplying() }
-        var (isBusy, turns, cutShort) = (true, 0, 0)
+        var isBusy = true
+        var turns = 0
+        var cutShort = 0
         while isBusy, node.isRunning, simulation.failures.isEmpty {
-            (isBusy, turns) = (false, turns + 1)
+            isBusy = false
+            turns = turns + 1
             if turns > 10_000 { return fail("node \(node.id) is never done with one event: a livelock") }
             for shard in node.brokers.indices {
                 let broker = node.brokers[shard]

@@ -39,7 +39,10 @@ final class SimulatedCluster {
     let fragileNode: Int
 
     init(_ simulation: Simulation, _ swarm: Swarm, seed: UInt64, name: String) {
-        (self.simulation, self.swarm, self.seed, self.name) = (simulation, swarm, seed, name)
+        self.simulation = simulation
+        self.swarm = swarm
+        self.seed = seed
+        self.name = name
         var random = Xoshiro256(seed: seed)
         (networkRandom, diskRandom) = (random.split(), random.split())
         (faultRandom, sampleRandom) = (random.split(), random.split())

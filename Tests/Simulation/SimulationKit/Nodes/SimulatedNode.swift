@@ -175,7 +175,9 @@ final class SimulatedNode {
     /// Replaces the disk with an image. The process must be down.
     func restore(_ image: DiskImage) {
         disk.restore(image.disk)
-        (starts, history, savedWatermarks) = (image.starts, image.history, image.watermarks)
+        starts = image.starts
+        history = image.history
+        savedWatermarks = image.watermarks
         directory = image.directory
         records = SimulatedRecords()
         isUnaware = false

@@ -41,7 +41,9 @@ final class SimulatedWebhook {
                 backlogLimit: settings.backlogLimit
             )
         }
-        (self.broker, self.watch, sender) = (broker, watch, Sender(node, backend))
+        self.broker = broker
+        self.watch = watch
+        sender = Sender(node, backend)
         let progress: RoomForwarder.Progress = { watch?.progress(in: $0) }
         forwarder = RoomForwarder(settings, node.edges[shard].browsers, sender, progress: progress) {
             [unowned node] reason in node.cluster.log { "node \(node.id), webhook: \(reason)" }

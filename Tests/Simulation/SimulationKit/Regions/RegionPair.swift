@@ -46,7 +46,8 @@ final class RegionPair {
 
     func carry(_ output: BrokerOutput, from node: SimulatedNode, shard: Int) {
         let side = side(of: node.cluster)
-        let (here, there) = (sides[side], sides[1 - side])
+        let here = sides[side]
+        let there = sides[1 - side]
         for tail in output.tails {
             let save = NodeEvent.edge(shard: shard) { [unowned self] _ in
                 ledger.saved(tail, at: side)
@@ -141,7 +142,8 @@ final class RegionPair {
         return simulation.wait(.seconds(90), "the standby catches up") {
             for side in sides where side.region.role == .fenced { side.request(.region(.follow)) }
             if standby.region.role == .standby, standby.region.hasConflict { resolveConflict() }
-            let (primary, standby) = (primary, standby)
+            let primary = primary
+            let standby = standby
             let generation = primary.region.generation
             guard primary.region.role == .primary, standby.region.role == .standby,
                 standby.region.generation == generation

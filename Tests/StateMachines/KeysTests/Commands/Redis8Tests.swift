@@ -51,7 +51,8 @@ struct Redis8Tests {
         for row in Self.rows.split(separator: "\n") {
             let columns = row.split(separator: " | ")
             let lines = columns[0].split(separator: "; ").map { String($0) }
-            var (new, old) = (session(), session(level: 3))
+            var new = session()
+            var old = session(level: 3)
             let replies: String = lines.map { new($0) }.joined(separator: "; ").filter { $0 != "\"" }
             let former: String = old(lines[0]).filter { $0 != "\"" }
             #expect(replies == columns[1] && former.hasPrefix(columns[2]), "\(row): \(replies) | \(former)")
@@ -85,7 +86,8 @@ struct Redis8Tests {
             _ = redis("XREADGROUP GROUP g d BLOCK 1500 CLAIM 1000 STREAMS s >")
         }
         redis.keys.configuration.setMaxListpackEntries = 7
-        var (writer, start) = (ByteWriter(), redis.keys.now)
+        var writer = ByteWriter()
+        var start = redis.keys.now
         redis.keys.encodeSnapshot(into: &writer)
         redis.keys = try Keyspace(snapshot: writer.bytes)
         #expect(redis.keys.configuration.setMaxListpackEntries == 7)

@@ -33,7 +33,8 @@ import Testing
             seen.formUnion(elements)
             // The table grows on the way.
             if calls < 20 { for number in 0..<300 { _ = redis(fill(10_000 + calls * 300 + number)) } }
-            (cursor, calls) = (following, calls + 1)
+            cursor = following
+            calls = calls + 1
         } while cursor != 0 && calls < 10_000
         #expect(cursor == 0)
         #expect((0..<3000).allSatisfy { seen.contains("element\($0)") })

@@ -95,7 +95,8 @@ import Testing
             _ = pair.write(batch.items[0])
             pair.log { $0.invalidated(upTo: entry.number, by: 0) }
         }
-        #expect(names(pair) == "user:1" && pair.other.pendingInvalidations.count == 0)
+        #expect(names(pair) == "user:1")
+        #expect(pair.other.pendingInvalidations.count == 0)
         for command in ["SET page:1:a x", "SET user:1 y"] { _ = pair(command) }
         #expect(names(pair) == "user:1", "each entry has a budget of its own")
     }
@@ -137,6 +138,7 @@ import Testing
         let replies = try [first, [named("c:")], [named("many:")], [named("many:")]].map { step in
             pair.write(try InvalidationStep.batch(step).withUnsafeBytes { try KeyBatch(decoding: $0) }.items[0])
         }
-        #expect(replies == ["[3, 1]", "[1, 2]", "[0, 4097]", "[1, 903]"] && names(pair) == "c:long:a1 d")
+        #expect(replies == ["[3, 1]", "[1, 2]", "[0, 4097]", "[1, 903]"])
+        #expect(names(pair) == "c:long:a1 d")
     }
 }

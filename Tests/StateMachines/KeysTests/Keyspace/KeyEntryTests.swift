@@ -20,22 +20,26 @@ import Testing
 
     @discardableResult
     private func send(_ batch: KeyBatch, from relay: UInt64, _ pair: inout PartitionPair) -> [KeyPartition.Effect] {
-        let (id, number) = (RelayID(rawValue: relay), pair.owner.applied)
+        let id = RelayID(rawValue: relay)
+        let number = pair.owner.applied
         return pair.log { $0.batch(relay: id, sequence: number, acknowledgedBelow: number, batch.encoded()[...]) }
     }
 
     @Test("a read waits for the log only if it could see an expiry that the log has not reached")
     func horizon() {
-        var (pair, horizon) = (PartitionPair(level: 5), ExpiryHorizon())
+        var pair = PartitionPair(level: 5)
+        var horizon = ExpiryHorizon()
         func waits(_ batch: KeyBatch, _ delay: UInt64) -> Bool {
             let time = pair.time + delay
             return batch.encoded().withUnsafeBytes { horizon.isCrossed(by: $0, at: time, in: &pair.owner) }
         }
         #expect(!waits(batch("KEYS *"), 1000))
         for line in ["SET other v", "HSET h f v", "HPEXPIRE h 200 FIELDS 1 f"] { _ = pair(line) }
-        #expect(waits(batch("HGET h f"), 200) && !waits(batch("HGET h f"), 199))
+        #expect(waits(batch("HGET h f"), 200))
+        #expect(!waits(batch("HGET h f"), 199))
         _ = pair("SET k v PX 100")
-        var (versions, watch) = (KeyBatch(kind: .versions), KeyBatch(kind: .commands))
+        var versions = KeyBatch(kind: .versions)
+        var watch = KeyBatch(kind: .commands)
         versions.keys = [(0, bytes("other")), (0, bytes("k"))]
         watch.items = [.transaction(watches: [.init(database: 0, key: bytes("k"), version: 1)], commands: [])]
         let affected = ["MGET other k", "KEYS *", "SORT_RO other", "EVAL_RO x 1 other", ".describe k"].map { batch($0) }
@@ -104,7 +108,8 @@ import Testing
         ]
         #expect(notes(script, tells: true) == expected)
         let many = notes("for i = 1, 20 do redis.pcall('incr','a') end redis.call('flushall')", tells: false)
-        #expect(many.count == 17 && many.last == .flush(.all))
+        #expect(many.count == 17)
+        #expect(many.last == .flush(.all))
         for (command, tells) in [("'ping'", true), ("'incr','a'", true), ("'flushdb'", false)] {
             let count = notes("for i = 1, 1001 do redis.pcall(\(command)) end", tells: tells).count
             #expect(count == 1000, "\(command)")
@@ -133,19 +138,23 @@ import Testing
             let event = KeyNotification(kind: .string, event: "set", database: 0, key: bytes(key), channels: both)
             return queue.add(event) == .keyevent
         }
-        #expect(!queue.channels.contains([97]) && queue.channels.contains([97, 98]))
+        #expect(!queue.channels.contains([97]))
+        #expect(queue.channels.contains([97, 98]))
         #expect(["s1", "t", String(repeating: "s", count: 240), "s2"].map(isTaken) == [true, false, false, true])
         queue.add([UInt8](repeating: 0, count: ForwardingQueue.byteLimit), to: [1])
         #expect(!isTaken("s3"))
         queue.confirm([3, 1])
-        #expect(isTaken("s4") && queue.entries(after: 0).map(\.number) == [2, 4])
+        #expect(isTaken("s4"))
+        #expect(queue.entries(after: 0).map(\.number) == [2, 4])
         let longest = [233, 234].map { isTaken(String(repeating: "s", count: $0)) }
         #expect(longest == [true, false], "a channel has up to 248 bytes")
     }
 
     @Test("a reply to a wait is kept until its relay has it, and a relay's successor ends its waits")
     func waits() {
-        var (pair, pop, hello) = (PartitionPair(level: 5), batch("BLMOVE l m LEFT LEFT 0"), KeyBatch(kind: .hello))
+        var pair = PartitionPair(level: 5)
+        var pop = batch("BLMOVE l m LEFT LEFT 0")
+        var hello = KeyBatch(kind: .hello)
         func poll() -> KeyOutcome? {
             let question = KeyBatch(kind: .poll, tickets: [7, 8]).encoded()
             return question.withUnsafeBytes { try? pair.owner.read($0, from: Self.relay, now: 0) }
@@ -202,7 +211,8 @@ import Testing
         }
         #expect([99, 100, 200].map { listing(after: $0).count } == [3, 1, 0])
         redis.keys.now += 100
-        var (reply, row) = (RESPWriter(), ByteWriter([0xfc]))
+        var reply = RESPWriter()
+        var row = ByteWriter([0xfc])
         try redis.keys.exportRows(Call(KeyspaceSession.split(".export 0")), &reply)
         row.write(redis.keys.now + 100)
         #expect(reply.bytes == bytes("*2\r\n$1\r\n0\r\n$14\r\n") + row.bytes + bytes("\0\u{1}k\u{1}v\r\n"))

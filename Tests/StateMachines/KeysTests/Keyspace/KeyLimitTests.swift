@@ -20,7 +20,8 @@ import Testing
         ] { _ = pair(line, ticket: 7) }
         pair.time += 5
         pair.log { $0.expire() }
-        let (keys, empty) = (pair.owner.keyspace, String(repeating: ", 0", count: 15))
+        let keys = pair.owner.keyspace
+        let empty = String(repeating: ", 0", count: 15)
         let state = "\(keys.statistics.changes), 1, 9000000, \"noeviction\", \(keys.memoryEstimate), 3, 1"
         let replies = [".statistics", ".resetstat", ".statistics"].map { pair.read($0) }
         #expect(replies[0] == "[3, 2, 1, 0, \(state)\(empty)\(empty), 5, 2, 1\(empty)]")
@@ -170,8 +171,10 @@ import Testing
     func dumpedStrings() {
         let forms: [[UInt8]] = [[2, 7, 7], [0xc3, 3, 2, 1, 7, 7]]
         for form in forms {
-            var (fitting, small) = (RDBReader(form[...], limit: 2), RDBReader(form[...], limit: 1))
-            let (read, refused) = (fitting.string(), small.string())
+            var fitting = RDBReader(form[...], limit: 2)
+            var small = RDBReader(form[...], limit: 1)
+            let read = fitting.string()
+            let refused = small.string()
             #expect(read == [7, 7])
             #expect(refused == nil)
         }

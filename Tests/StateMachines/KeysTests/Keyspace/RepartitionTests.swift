@@ -42,7 +42,8 @@ import Testing
     @Test("a merged partition has all scripts, the later clock, and no key whose invalidation was on its way")
     func merge() throws {
         let level = KeyCommands.all.newestLevel
-        var (first, second) = (PartitionPair(level: level), PartitionPair(seed: 2, level: level))
+        var first = PartitionPair(level: level)
+        var second = PartitionPair(seed: 2, level: level)
         let rules = InvalidationRules(patterns: [], dependencies: ["user:{id}"])
         let prefix = Array("page:".utf8)
         let pages = KeyCategory(name: "p", prefix: prefix, timeToLive: 0, maxTimeToLive: 0, spread: 0, rules: rules)

@@ -100,7 +100,8 @@ import Testing
         tagged.tags = Partition.quoted(#"{'a':'b','\u0076encejo.change':'edit'}"#)
         let notice = Partition.message("{'data':[],'type':'vencejo.change'}", isJSON: false)
         for message in [tagged, notice] {
-            var (editable, plain) = (try Partition.editing(), try Partition())
+            var editable = try Partition.editing()
+            var plain = try Partition()
             try editable.post(Partition.message("'vencejo.change'"))
             #expect(try editable.post(message) == refused(.imitation))
             let later = ScheduledMessage(id: [1], due: .max, idempotencyKey: [], body: message.encoded())
@@ -111,7 +112,8 @@ import Testing
             let append = RoomOperation.stream(Partition.editable, write)
             #expect(try editable.send(append.encoded()) == refused(.imitation))
             try plain.post(message)
-            #expect(editable.head("a").next == 2 && plain.head("a").next == 2)
+            #expect(editable.head("a").next == 2)
+            #expect(plain.head("a").next == 2)
         }
     }
 
@@ -139,7 +141,8 @@ import Testing
         try partition.post(Partition.message("1"))
         _ = try partition.send(RoomOperation.clear(Partition.editable).encoded())
         #expect(try partition.change(.edit, 1) == refused(.expired))
-        #expect(partition.state.foldedBytes == 0 && partition.page(.versions).first == 2)
+        #expect(partition.state.foldedBytes == 0)
+        #expect(partition.page(.versions).first == 2)
     }
 
     @Test("below feature level 6, a full partition drops the message whose latest change is oldest, in any room")
@@ -153,7 +156,8 @@ import Testing
             partition.now += 1
             try partition.change(.edit, 1, "2")
         }
-        let (state, now) = (partition.state, partition.now)
+        let state = partition.state
+        let now = partition.now
         let counts: [Int] = ["a", "b", "c", "d"].map { (name: String) -> Int in
             state.readFolded(RoomName(name), .offsets, from: 1, limit: 1, maxBytes: 1, at: now).publications.count
         }
@@ -163,13 +167,15 @@ import Testing
     @Test("a table without editable namespaces leaves the partition's format alone")
     func format() throws {
         let table = NamespaceTable([NamespacePolicy(edits: EditRules(maxBytes: 7, allowsSenders: true))])
-        #expect(table.limited(to: 4) == NamespaceTable([]) && table.limited(to: 5) == table)
+        #expect(table.limited(to: 4) == NamespaceTable([]))
+        #expect(table.limited(to: 5) == table)
         var partition = try Partition()
         try partition.entry { $0.adopt(format: PartitionFormat.adopted(at: FeatureLevel.edits)) }
         #expect(!partition.state.mayHaveChanges)
         try partition.entry { $0.configure(table, epochSeed: 1) }
         try partition.restart()
-        #expect(partition.state.mayHaveChanges && partition.state.namespaces == table)
+        #expect(partition.state.mayHaveChanges)
+        #expect(partition.state.namespaces == table)
     }
 
     @Test("a restore takes whole messages, and none that the backup or the room has removed")
@@ -268,7 +274,8 @@ import Testing
             try #require(partition.head("a").next == model.next)
             let middle = model.next - min(model.next, random.next() % 14)
             let sorted = model.messages.sorted { $0.offset < $1.offset }.map { ($0.offset, $0.line(at: $0.offset)) }
-            let (before, after) = (sorted.filter { $0.0 < middle }.reversed(), sorted.filter { $0.0 >= middle })
+            let before = sorted.filter { $0.0 < middle }.reversed()
+            let after = sorted.filter { $0.0 >= middle }
             try #require(try partition.folded(.reversed, from: middle, limit: 3) == before.prefix(3).map { $0.1 })
             try #require(try partition.folded(.offsets, from: middle, limit: 3) == after.prefix(3).map { $0.1 })
         }
@@ -314,7 +321,8 @@ import Testing
 
     @Test("the other tags of a change are reserved too, and no change may look like a notice")
     func reserved() throws {
-        var (partition, message) = (try Partition.editing(), Partition.message("1"))
+        var partition = try Partition.editing()
+        var message = Partition.message("1")
         for tag in ["message", "version"] {
             message.tags = Partition.quoted("{'vencejo.\(tag)':'1'}")
             #expect(try partition.post(message) == refused(.imitation))

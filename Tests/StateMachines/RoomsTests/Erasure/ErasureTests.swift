@@ -10,7 +10,8 @@ extension Partition {
 
     /// What an owner does for the erasures so far.
     fileprivate mutating func rewrite(bytes: Int = .max) throws {
-        let (number, end) = (state.erasures.count, state.applied)
+        let number = state.erasures.count
+        let end = state.applied
         while state.logFloor <= end { try sweep(bytes: bytes) }
         try entry { $0.rewritten(after: number) }
     }
@@ -75,7 +76,8 @@ extension Partition {
         #expect(try partition.history() == expected && partition.has("card"))
         try partition.rewrite()
         #expect(try partition.history() == expected && !partition.has("card"))
-        #expect(partition.state.erased(in: room) == nil && partition.state.retainedBytes == size)
+        #expect(partition.state.erased(in: room) == nil)
+        #expect(partition.state.retainedBytes == size)
         #expect(try partition.erase(.messages([2])) == .removed(1))
     }
 
@@ -101,7 +103,8 @@ extension Partition {
         #expect(try partition.folded() == ["1 null remove 1 v2"])
         try partition.rewrite()
         #expect(try partition.history() == ["1 null remove 1 v1", "2 null remove 1 v2"])
-        #expect(!partition.has("card") && !partition.has("digits"))
+        #expect(!partition.has("card"))
+        #expect(!partition.has("digits"))
     }
 
     @Test("an erased row leaves its table, and reads as the removal of its key")
@@ -131,7 +134,8 @@ extension Partition {
         #expect(try partition.erase(.user(UserKey(user: Array("ann".utf8)))) == .removed(1))
         #expect(try partition.erase(.room) == .removed(2))
         try partition.rewrite()
-        #expect(!partition.has("card") && !partition.has("later"))
+        #expect(!partition.has("card"))
+        #expect(!partition.has("later"))
     }
 
     @Test("a room that is created again does not inherit a pending erasure")
@@ -172,14 +176,16 @@ extension Partition {
     func bounds() throws {
         var partition = try Partition()
         try partition.publish("a", [String](repeating: "1", count: ErasureScope.offsetsMax + 300))
-        let (older, size) = (partition.state, UInt64(ErasureScope.offsetsMax))
+        let older = partition.state
+        let size = UInt64(ErasureScope.offsetsMax)
         let scopes: [ErasureScope] = (UInt64(1)...300).map { (first: UInt64) -> ErasureScope in
             let offsets: Range<UInt64> = first..<(first + size)
             return ErasureScope.messages(Array(offsets))
         }
         var count = 0
         while count < 299, try partition.erase(scopes[count]) != refused(.tooManyErasures) { count += 1 }
-        #expect(count == 253 && !partition.state.erasures.lacksRecords(after: older))
+        #expect(count == 253)
+        #expect(!partition.state.erasures.lacksRecords(after: older))
         #expect(try partition.erase(scopes[0]) == .removed(size))
         try partition.rewrite()
         #expect(try partition.erase(scopes[count]) == .removed(size))
@@ -290,7 +296,8 @@ extension Partition {
         let record = try #require(partition.state.erasures.records(after: copy.state).first)
         #expect(copy.state.offsets(erasedBy: record) == [5])
         #expect(later.offsets(erasedBy: record) == [5, 7])
-        let (filter, former) = (ErasureFilter([record]), copy.head("a").epoch)
+        let filter = ErasureFilter([record])
+        let former = copy.head("a").epoch
         #expect(filter.messages(of: room, in: copy.state).unknownBefore == partition.now + 1)
         #expect(filter.messages(of: room, in: later).unknownBefore == 0)
         #expect(later.outcome(ofErasing: .messages([5]), in: room, epoch: former) == .removed(1))
@@ -335,7 +342,8 @@ extension Partition {
     func times() throws {
         var text = "{'channel':'a','info':{'user':'ann'}}"
         for _ in 0..<3 { text = "{'channel':'dead','data':\(text)}" }
-        let (body, state) = (Partition.message(text, from: "ann").encoded(), try Partition().state)
+        let body = Partition.message(text, from: "ann").encoded()
+        let state = try Partition().state
         for scope in [ErasureScope.room, .user(UserKey(user: Array("ann".utf8)))] {
             let records = [9, 5].map { ErasureRecord(room: room, scope: scope, epochs: [], before: $0) }
             for (time, isCovered): (Timestamp, Bool) in [(8, true), (9, false)] {

@@ -212,7 +212,8 @@ import Testing
     func heldLog(budget: Int, freeMebibytes: Int, isHeld: Bool) async throws {
         let (folder, group) = (try TemporaryDirectory(), GroupID(rawValue: 1))
         var (configuration, settings) = (ClusterConfiguration(), LogSettings())
-        (configuration.log.backupHoldSize, configuration.log.minFreeDisk) = (budget, 100 << 20)
+        configuration.log.backupHoldSize = budget
+        configuration.log.minFreeDisk = 100 << 20
         settings.walFileSize = 4096
         let store = try LogStore.open(disk: PosixDisk(), directory: folder.path, settings: settings, seed: 1).store
         let descriptor = SnapshotDescriptor(index: 2, term: 1, membership: Membership(voters: [NodeID(1)]))

@@ -31,7 +31,8 @@ import Testing
         }
         func stream(_ room: String, _ messages: [ArraySlice<UInt8>], until: Timestamp? = nil) -> [UInt8] {
             var command = StreamCommand(.create, by: Author(.backend))
-            (command.messages, command.closes) = (messages, room == "closed")
+            command.messages = messages
+            command.closes = room == "closed"
             if let until { command.options.lifetime = .until(until) }
             return RoomOperation.stream(RoomName(room), command).encoded()
         }
@@ -72,7 +73,9 @@ import Testing
         defer { withExtendedLifetime(folder) {} }
         let restore = try BackupSample.restore([backup()], in: folder).restore
         var (configuration, keyed) = (ClusterConfiguration(), ClusterConfiguration.Namespace())
-        (keyed.prefix, keyed.isKeyed, keyed.maxKeys) = ("board", true, 9)
+        keyed.prefix = "board"
+        keyed.isKeyed = true
+        keyed.maxKeys = 9
         configuration.namespaces.insert(keyed, at: 0)
         let tail = Position(epoch: 1, offset: 7)
         let opened = StreamReceipt(tail: tail, producerNumber: 0, verdict: .applied, isClosed: false)
@@ -101,7 +104,8 @@ import Testing
                 let parts = Self.describe(try? RestoreCall(decoding: body))
                 writes.change { $0 += parts }
                 var answer = RestoreAnswer()
-                (answer.top, answer.retentionCount) = (tail.offset, row.retention)
+                answer.top = tail.offset
+                answer.retentionCount = row.retention
                 answer.outcomes = parts.map {
                     ["create", "close"].contains($0) ? .stream(opened) : row.refusal ?? .appended(tail)
                 }
@@ -127,7 +131,8 @@ import Testing
             let found: [Int] = [total.kept, outcome.keyedRooms, outcome.rooms]
             #expect(found == [kept, keyedRooms, plainRooms], "\(row)")
         }
-        (configuration.lifecycle.room, configuration.namespaces[0].clientKey) = ("$lifecycle", .clientID)
+        configuration.lifecycle.room = "$lifecycle"
+        configuration.namespaces[0].clientKey = .clientID
         for room in ["$lifecycle", "board"] { #expect(!configuration.restoresTable(of: room), "its writers are gone") }
     }
 
@@ -148,7 +153,8 @@ import Testing
             while client.receive()?.isEmpty == false { client.send(":1\r\n") }
         }
         var (configuration, own) = (ClusterConfiguration(), ClusterConfiguration.Node())
-        (own.adminPort, own.respPort) = (admin.localPort, redis.localPort)
+        own.adminPort = admin.localPort
+        own.respPort = redis.localPort
         configuration.nodes = [own]
         let node = RestoredNode(configuration: configuration, startTime: .zero)
         let found = try await RestoreDrill(node: node, contents: contents).run().differences
@@ -176,10 +182,15 @@ import Testing
     @Test("the node of a drill keeps the settings of the data, but has its own secrets and calls no backend")
     func isolation() throws {
         var live = ClusterConfiguration()
-        (live.cluster.id, live.cluster.partitions, live.lifecycle.stream) = ("live", 5, "events")
-        (live.webhooks, live.pusherApps) = ([.init()], [.init()])
+        live.cluster.id = "live"
+        live.cluster.partitions = 5
+        live.lifecycle.stream = "events"
+        live.webhooks = [.init()]
+        live.pusherApps = [.init()]
         live.pusherApps[0].webhookURL = "http://backend.example"
-        (live.region.peers, live.admin.host, live.tls.isRequired) = (["west.example"], "0.0.0.0", true)
+        live.region.peers = ["west.example"]
+        live.admin.host = "0.0.0.0"
+        live.tls.isRequired = true
         let (own, other) = (try RestoredNode.standalone(live, "a"), try RestoredNode.standalone(live, "b"))
         #expect([own.cluster.id, own.lifecycle.stream, own.pusherApps[0].webhookURL] == ["", "", ""])
         #expect(own.webhooks.isEmpty && own.mode == .standalone && own.cluster.partitions == 5)
@@ -209,8 +220,14 @@ import Testing
         let folder = try TemporaryDirectory()
         defer { withExtendedLifetime(folder) {} }
         var (part, total) = (RoomRestore.Outcome(), RoomRestore.Outcome())
-        (part.rooms, part.expired, part.erased, part.withheld) = (1, 2, 3, 4)
-        (part.messages.copied, part.messages.kept, part.scheduled.copied, part.scheduled.kept) = (5, 6, 7, 8)
+        part.rooms = 1
+        part.expired = 2
+        part.erased = 3
+        part.withheld = 4
+        part.messages.copied = 5
+        part.messages.kept = 6
+        part.scheduled.copied = 7
+        part.scheduled.kept = 8
         part.messages.noteFailure("a", count: 9)
         part.scheduled.noteFailure("b", count: 10)
         for _ in 0..<2 { total.add(part) }
@@ -245,7 +262,9 @@ import Testing
         }
         defer { server.shutDown() }
         var (target, node) = (ClusterConfiguration(), ClusterConfiguration.Node())
-        (node.host, node.gatewayPort, target.limits.httpBody) = ("127.0.0.1", server.localPort, 1000)
+        node.host = "127.0.0.1"
+        node.gatewayPort = server.localPort
+        target.limits.httpBody = 1000
         target.nodes = [node]
         let table = state.table(of: RoomName("a"))
         let counts = try await TableRestore(target: target, replaces: false).run(table, of: RoomName("a"))

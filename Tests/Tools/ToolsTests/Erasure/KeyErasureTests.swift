@@ -113,7 +113,8 @@ import Testing
         }
         var (rooms, status) = (ErasureWatch(since: 100), ErasureStatus())
         status.replicas = [row(0, 1), row(0, 2, owns: false), row(1, 1, copied: 99), row(2, 1, owns: false), row(3, 1)]
-        (status.leftovers, status.hasCheckpoints) = ([2, 3], true)
+        status.leftovers = [2, 3]
+        status.hasCheckpoints = true
         let early = rooms.obstacles(in: [ErasureClient.Report(node: "n1", status: status)], partitions: 4).map(\.text)
         let expected = [
             "1 partitions have no owner that answers", "1 partitions have yet to copy the primary",

@@ -52,10 +52,12 @@ import Testing
     @Test("the configured nodes are reached with the password, and with TLS where it is required")
     func endpoints() {
         var configuration = ClusterConfiguration()
-        (configuration.resp.password, configuration.tls.isRequired) = (Secret("word"), true)
+        configuration.resp.password = Secret("word")
+        configuration.tls.isRequired = true
         configuration.nodes = [("127.0.0.1", 1), ("a.example", 0), ("b.example", 2)].map { host, port in
             var node = ClusterConfiguration.Node()
-            (node.host, node.respPort) = (host, port)
+            node.host = host
+            node.respPort = port
             return node
         }
         let found = RedisEndpoint.all(of: configuration).map { "\($0.name) \($0.password) \($0.tls != nil)" }

@@ -86,7 +86,8 @@ import Testing
     func rates() {
         func answers(_ publishes: UInt64, _ messages: UInt64) -> [ClusterSurvey.Answer] {
             var report = StatusReport.former("n1")
-            (report.publishesAccepted, report.messagesSent) = (publishes, messages)
+            report.publishesAccepted = publishes
+            report.messagesSent = messages
             return [ClusterSurvey.Answer(node: ClusterConfiguration.Node(), report: report)]
         }
         for (now, expected) in [(answers(15, 60), "3 20"), (answers(10, 19), "0 -")] {

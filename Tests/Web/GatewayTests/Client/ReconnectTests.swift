@@ -22,7 +22,8 @@ struct ReconnectTests {
             guard name != "old" else { throw TokenRefusal(.expired, "expired") }
             seen.withLock { $0.append(name) }
             var claims = TokenClaims()
-            (claims.user, claims.end) = (Array("ann".utf8), time + 1000)
+            claims.user = Array("ann".utf8)
+            claims.end = time + 1000
             return claims
         }
     }
@@ -88,7 +89,8 @@ struct ReconnectTests {
         let calls = Lock(0)
         let node = try await TestNode.start { $0.tokens = tokens }
         var settings = ClientSettings()
-        (settings.token, settings.reconnects) = ("old", false)
+        settings.token = "old"
+        settings.reconnects = false
         settings.getToken = {
             calls.withLock {
                 $0 += 1
@@ -127,7 +129,8 @@ struct ReconnectTests {
     func pendingRequests() async throws {
         let node = try await TestNode.start { $0.pingInterval = .milliseconds(100) }
         var settings = ClientSettings()
-        (settings.requestsInFlight, settings.requestMilliseconds) = (2, 120_000)
+        settings.requestsInFlight = 2
+        settings.requestMilliseconds = 120_000
         let client = try await VencejoClient.connect(node.url, settings: settings)
         await node.onLoop { broker, _ in broker.isSilent = true }
         let publishes = ["", "k"].map { key in Task { try await client.publish("a", [49], idempotencyKey: key) } }
@@ -165,7 +168,8 @@ struct ReconnectTests {
         client.unsubscribe("a")
         #expect(await node.eventually { broker, _ in broker.rooms[0].live.isEmpty && broker.consumers.count == 2 })
         var settings = ClientSettings()
-        (settings.requestMilliseconds, settings.connectMilliseconds) = (1, 60_000)
+        settings.requestMilliseconds = 1
+        settings.connectMilliseconds = 60_000
         let hasty = try await VencejoClient.connect(node.url, settings: settings)
         await node.onLoop { broker, _ in broker.isSilent = true }
         await #expect(throws: ClientFailure.timeout) { try await hasty.publish("a", [49]) }

@@ -19,10 +19,13 @@ import Testing
         let matching = ["key", "ke", "keykey", "", "xey", "kex"].filter { key.matches(ArraySlice($0.utf8)) }
         #expect(matching == ["key"])
         var (reads, writes, claims) = (GatewayNamespace(), GatewayNamespace(), TokenClaims())
-        (reads.hooks.subscribe, reads.anonymousSubscribe) = (HookEndpoint(.subscribe, "u"), false)
-        (writes.hooks.publish, writes.subscribeRoles) = (HookEndpoint(.publish, "u"), ["editor"])
+        reads.hooks.subscribe = HookEndpoint(.subscribe, "u")
+        reads.anonymousSubscribe = false
+        writes.hooks.publish = HookEndpoint(.publish, "u")
+        writes.subscribeRoles = ["editor"]
         writes.privatePrefixes = [Array("p-".utf8)]
-        (claims.user, claims.roles) = (ann, ["editor"])
+        claims.user = ann
+        claims.roles = ["editor"]
         let user = Identity(claims)
         claims.isGuest = true
         let cases: [(Identity, Action, String, GatewayNamespace, denies: Bool, PolicyRefusal?)] = [
@@ -42,13 +45,16 @@ import Testing
     @Test("the gate wants both permissions for a schedule, charges every write, and ends a login on time")
     func gate() {
         let node = Node.quiet {
-            ($0.namespaces[0].anonymousSubscribe, $0.publishQuota) = (false, UserRates(perSecond: 2))
+            $0.namespaces[0].anonymousSubscribe = false
+            $0.publishQuota = UserRates(perSecond: 2)
             $0.addressQuota = AddressRates(upgrades: 0, publishes: 3, proxies: [])
             $0.namespaces.append(GatewayNamespace(prefix: Array("urgent".utf8)))
             $0.namespaces[1].isCritical = true
         }
         var (claims, guest) = (TokenClaims(), Identity())
-        (claims.user, claims.end, guest.address) = (ann, node.loop.wall, "192.0.2.1")
+        claims.user = ann
+        claims.end = node.loop.wall
+        guest.address = "192.0.2.1"
         let expired = Identity(claims)
         claims.end = node.loop.wall + 1
         let (user, one) = (Identity(claims), AccessRequest.Operation.publish(count: 1, largest: 1, isKeyed: false))
@@ -83,8 +89,11 @@ import Testing
     @Test("a proxy's user needs a valid name and outlasts an earlier revocation, and no page hides its origin")
     func logins() {
         let node = Node.quiet {
-            ($0.userHeader, $0.trustedProxies) = ("x-user", [IPNetwork("10.0.0.0/8")].compactMap { $0 })
-            ($0.allowsAnonymous, $0.roomNameBytes, $0.origins) = (false, 4, OriginPatterns(["null"]))
+            $0.userHeader = "x-user"
+            $0.trustedProxies = [IPNetwork("10.0.0.0/8")].compactMap { $0 }
+            $0.allowsAnonymous = false
+            $0.roomNameBytes = 4
+            $0.origins = OriginPatterns(["null"])
         }
         _ = node.edge.use(Revocations([ann: node.loop.wall]))
         let (user, site) = ("X-User: ann", "Sec-Fetch-Site: same-site")
@@ -145,8 +154,11 @@ import Testing
         let client = EdgePeer(node, "GET /connection/websocket", ["Cookie: c"])
         client.ask("'connect':{'headers':{'A':'1','B':'2'}}", "'client'")
         var (expired, past, filtered, brief) = (HookResult(), HookResult(), HookResult(), HookResult())
-        (expired.isExpired, past.end, filtered.unsupported) = (true, node.loop.wall, ["server_tags_filter"])
-        (brief.end, brief.details.forcesJoinLeave) = (node.loop.wall + 2000, false)
+        expired.isExpired = true
+        past.end = node.loop.wall
+        filtered.unsupported = ["server_tags_filter"]
+        brief.end = node.loop.wall + 2000
+        brief.details.forcesJoinLeave = false
         for (result, answer) in zip([expired, past, filtered, brief], [":110,", ":110,", ":108,", "'epoch'"]) {
             client.say("{'id':2,'subscribe':{'channel':'a'}}")
             try node.answerHook(.success(result))
@@ -188,7 +200,8 @@ import Testing
     @Test("a list of members ends with the subscription that allowed it, and connect cannot take a shared cursor")
     func sideDoors() {
         let node = Node.quiet {
-            ($0.namespaces[0].presence.answers, $0.namespaces[0].sharedCursorRoles) = (true, ["worker"])
+            $0.namespaces[0].presence.answers = true
+            $0.namespaces[0].sharedCursorRoles = ["worker"]
         }
         let (client, list) = (EdgePeer(node, "GET /connection/websocket"), "'subscribe':{'channel':'clients:$plan'")
         client.ask("'connect':{'token':'ann','subs':{'#ann':{'ack':{'cursor':'c','shared':true}}}}", "'#ann'")

@@ -36,7 +36,8 @@ import Tracing
         node.edge.policy.deny(.read, room, to: Identity(), because: .roomLimit)
         _ = node.edge.policy.shed(.read, room, of: Identity())
         var claims = TokenClaims()
-        (claims.user, claims.end) = ([97], 1)
+        claims.user = [97]
+        claims.end = 1
         for _ in 0..<2 {
             _ = try? node.edge.gate.admit(AccessRequest(Identity(claims), .read, in: room))
             _ = node.edge.use(Revocations([[97]: node.loop.wall]))

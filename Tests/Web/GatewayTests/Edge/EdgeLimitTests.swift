@@ -85,7 +85,8 @@ import Testing
     @Test("a drain answers long polls, and waits for joins and publishes without expecting pongs")
     func drain() {
         let node = Node.quiet { ($0.pingInterval, $0.pingTimeout) = (.seconds(6), .seconds(9)) }
-        (node.broker.isSilent, node.broker.ownerless) = (true, ["b"])
+        node.broker.isSilent = true
+        node.broker.ownerless = ["b"]
         let (sdk, plain) = (EdgePeer(node), EdgePeer(node, "GET /ws"))
         sdk.say("{'id':2,'publish':\(body)}")
         plain.say("{'type':'join','room':'b'}")
@@ -167,7 +168,9 @@ import Testing
     @Test("a consumer of a table gets every change, and no change is skipped for its size")
     func tables() {
         let node = Node.quiet {
-            ($0.namespaces[0].table, $0.writeLimit, $0.maxSize) = (TableRules(coalesces: true), 2048, 1024)
+            $0.namespaces[0].table = TableRules(coalesces: true)
+            $0.writeLimit = 2048
+            $0.maxSize = 1024
         }
         func change(_ offset: UInt64, bytes: Int = 1) -> Publication {
             let row = MessageBody(payload: [UInt8](repeating: 55, count: bytes)[...], key: [97])
@@ -188,7 +191,8 @@ import Testing
             (try? StreamPage(history, from: .after(epoch: 1, offset: offset), isStrict: isStrict, at: 0))?.range.start
         }
         var starts = [start(0), start(0, isStrict: false)]
-        (history.first, history.offset) = (4, 5)
+        history.first = 4
+        history.offset = 5
         starts += [start(2), start(3), start(5), start(6)]
         history.stream = StreamStatus()
         history.stream?.isDeleted = true

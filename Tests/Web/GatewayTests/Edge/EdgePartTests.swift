@@ -80,7 +80,8 @@ import Testing
         #expect(times.map { revocations.cover([1], since: $0) } == [true, true, false])
         #expect([3, 9].map { revocations.issueTime(for: [1], at: $0) } == [6, 9])
         var (identity, result) = (Identity(TokenClaims()), HookResult())
-        (result.details.info, result.meta) = ([1], [2])
+        result.details.info = [1]
+        result.meta = [2]
         for result in [result, HookResult()] { identity.refresh(by: result) }
         #expect([identity.info, identity.meta] == [[1], [2]])
         var namespace = GatewayNamespace()

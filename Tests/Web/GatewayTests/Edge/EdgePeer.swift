@@ -17,7 +17,8 @@ struct EdgePeer {
         let upgrade = ["Upgrade: websocket", "Connection: Upgrade", "Sec-WebSocket-Version: 13", key]
         var head = ["\(line) HTTP/1.1", "Host: test"] + headers
         head += line.hasPrefix("GET") ? upgrade : ["Content-Length: \(body.utf8.count)"]
-        (self.node, stream.peerAddress) = (node, "10.0.0.1")
+        self.node = node
+        stream.peerAddress = "10.0.0.1"
         stream.handler = node.edge.accept(stream, isShort: false, isLast: false)
         stream.receive(Self.bytes("\(head.joined(separator: "\r\n"))\r\n\r\n\(body)"))
         if settles { node.settle() }
@@ -65,8 +66,12 @@ extension SessionTests.Node {
         tokens.add("old", user: "ann", end: 1)
         tokens.add("plan", user: "ann", for: "$plan")
         return Self(highWater: .max) {
-            ($0.tokens, $0.namespaces, $0.apiKey) = (tokens, [GatewayNamespace()], Array("key".utf8))
-            ($0.pingInterval, $0.idleTimeout, $0.broadcastRoom) = (.seconds(86_400), .zero, "")
+            $0.tokens = tokens
+            $0.namespaces = [GatewayNamespace()]
+            $0.apiKey = Array("key".utf8)
+            $0.pingInterval = .seconds(86_400)
+            $0.idleTimeout = .zero
+            $0.broadcastRoom = ""
             change(&$0)
         }
     }

@@ -43,8 +43,11 @@ import Testing
         ]
         for (reason, setting, text) in cases {
             let node = Node.quiet { if text.hasPrefix("quota") { $0.clusterQuota = Quota(reason) } }
-            var (new, allowance, user) = (node.edge.configuration, PublishAllowance(), Identity(user: [97]))
-            (new.namespaces[0].publishBurst, user.address) = (3, "192.0.2.1")
+            var new = node.edge.configuration
+            var allowance = PublishAllowance()
+            var user = Identity(user: [97])
+            new.namespaces[0].publishBurst = 3
+            user.address = "192.0.2.1"
             if reason == .publishRate { new.namespaces[0].publishRate = 1 }
             if reason == .userRate { new.publishQuota = UserRates(perSecond: 3) }
             if reason == .addressRate { new.addressQuota = AddressRates(upgrades: 0, publishes: 3, proxies: []) }

@@ -65,7 +65,8 @@ import Testing
     @Test("a backed-up node has 16 KiB of a broadcast in flight, and the end of a drain counts the call as cut off")
     func window() {
         let (node, rooms) = (Node.quiet(), (0..<100).map { "\($0)" })
-        (node.broker.isSilent, node.broker.isBackedUp) = (true, true)
+        node.broker.isSilent = true
+        node.broker.isBackedUp = true
         _ = EdgePeer(node, "POST /api/broadcast", withKey, body: "{'channels':\(rooms),'data':1}")
         #expect([node.broker.silenced.count, node.edge.cut(), node.broker.openSessions] == [32, 1, 0])
     }
@@ -110,7 +111,8 @@ import Testing
             let node = Node.quiet()
             let reader = EdgePeer(node, request, settles: false)
             var (history, status) = (HistoryResult(epoch: 1, offset: 0, publications: []), StreamStatus())
-            (status.options.lifetime, status.options.contentType) = (lifetime, "image/png")
+            status.options.lifetime = lifetime
+            status.options.contentType = "image/png"
             history.stream = status
             if case .history(let token, let room, _)? = node.broker.directives.popLast() {
                 node.tell(.history(token, room, .success(history)))

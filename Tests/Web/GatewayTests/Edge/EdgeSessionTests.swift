@@ -73,7 +73,8 @@ import Tracing
     func eventStream() {
         let node = Node.quiet()
         node.publish("a", "1", "2", "3")
-        (node.broker.rooms[0].first, node.broker.ownerless) = (3, ["b"])
+        node.broker.rooms[0].first = 3
+        node.broker.ownerless = ["b"]
         let reader = EdgePeer(node, "GET /sse?room=a&last_event_id=abc0-1")
         reader.gets("event: gap…'from':2,'to':2,'reason':'trimmed'…'data':3")
         node.broker.rooms[0].log.append(node.message("4", at: 4))
@@ -180,7 +181,8 @@ import Tracing
         var (table, result) = (GatewayNamespace(prefix: Array("t".utf8)), HookResult())
         (table.table, table.hooks.publish, result.key) = (TableRules(), HookEndpoint(.publish, "u"), Array("own".utf8))
         let node = Node.quiet {
-            ($0.namespaces[0].hooks.subscribe, $0.writeLimit) = (HookEndpoint(.subscribe, "u"), 4096)
+            $0.namespaces[0].hooks.subscribe = HookEndpoint(.subscribe, "u")
+            $0.writeLimit = 4096
             $0.namespaces[0].hooks.publish = table.hooks.publish
             $0.namespaces.append(table)
         }

@@ -13,7 +13,8 @@ import Testing
     @Test("presence data and an RPC's answer may reach their limits, and pages only take their share of the queue")
     func sizes() throws {
         let node = Node.quiet {
-            ($0.writeLimit, $0.namespaces[0].presence) = (4096, PresenceRules(answers: true, dataBytes: 2))
+            $0.writeLimit = 4096
+            $0.namespaces[0].presence = PresenceRules(answers: true, dataBytes: 2)
         }
         for _ in 0..<6 { node.publish("a", String(repeating: "7", count: 100)) }
         let client = EdgePeer(node)
@@ -61,7 +62,8 @@ import Testing
             let tags = EdgePeer.bytes(number == 0 ? "{'event':'price'}" : "{'event':'client-a','pusher_sender':'1.1'}")
             node.broker.append(RoomName("cache-a"), MessageBody(payload: [49], tags: tags[...]).encoded()[...])
         }
-        (node.broker.directives, node.broker.foldedPage) = ([], [])
+        node.broker.directives = []
+        node.broker.foldedPage = []
         let answer = count == 1000 ? "'event':'price'" : "cache_miss"
         EdgePeer(node, "GET /app/k").ask("'event':'pusher:subscribe','data':{'channel':'cache-a'}", answer)
     }

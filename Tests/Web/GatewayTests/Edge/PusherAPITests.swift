@@ -106,7 +106,8 @@ import Testing
     func refusals() throws {
         let (node, crowd, path) = (makeNode(), Crowd([]), "/apps/1/events")
         var limited = node.edge.configuration
-        (limited.namespaces[0].publishRate, limited.namespaces[0].publishBurst) = (1, 1)
+        limited.namespaces[0].publishRate = 1
+        limited.namespaces[0].publishBurst = 1
         node.edge.adopt(limited)
         try send(path, body: event(for: ["a", "b"]), to: node, among: crowd).gets(" 413 …at most 1 ")
         node.broker.nextError = .busy

@@ -288,7 +288,8 @@ import Testing
         folding.ask("\(folded)}", "'subscribe':{")
         other.ask("'subscribe':{'channel':'edit:a'}", "'subscribe':{")
         var (whole, piece) = (MessageBody(payload: [0x31]), MessageBody(payload: [0x32]))
-        (whole.change, piece.change) = (MessageChange(.folded, of: 1), MessageChange(.edit, of: 1))
+        whole.change = MessageChange(.folded, of: 1)
+        piece.change = MessageChange(.edit, of: 1)
         let (first, second) = (SessionID(slot: 0, generation: 1), SessionID(slot: 1, generation: 1))
         node.tell(
             .publications(first, 0, [Publication(offset: 2, timestamp: 1, body: whole.encoded()[...])]),

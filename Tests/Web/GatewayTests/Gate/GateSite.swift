@@ -51,8 +51,10 @@ final class GateSite: Sendable {
         rules: (inout GatewayNamespace) -> Void = { _ in },
         _ change: (inout GatewayConfiguration) -> Void = { _ in }
     ) async throws {
-        let (backend, trail) = (Backend(), Trail())
-        (self.backend, self.trail) = (backend, trail)
+        let backend = Backend()
+        let trail = Trail()
+        self.backend = backend
+        self.trail = trail
         node = try await TestNode.start { configuration in
             var tokens = NamedTokens()
             for name in ["ann", "bob"] { tokens.add(name, user: name) }
@@ -63,8 +65,11 @@ final class GateSite: Sendable {
             rules(&rooms)
             var app = PusherApp.Settings(id: "1", key: "k", roomPrefix: "shop:")
             app.sharesRooms = true
-            (configuration.tokens, configuration.namespaces, configuration.audit) = (tokens, [rooms], trail)
-            (configuration.apiKey, configuration.broadcastRoom) = (Array("key".utf8), "")
+            configuration.tokens = tokens
+            configuration.namespaces = [rooms]
+            configuration.audit = trail
+            configuration.apiKey = Array("key".utf8)
+            configuration.broadcastRoom = ""
             configuration.pusherApps = [PusherApp(app, signer: GateSite.secrets)]
             change(&configuration)
         }
@@ -112,7 +117,8 @@ final class GateSite: Sendable {
     func answerLogin(as user: String, lasting milliseconds: Timestamp? = nil) async throws {
         try await answerLogin {
             var claims = TokenClaims()
-            (claims.user, claims.issued) = (Array(user.utf8), WallClock.now())
+            claims.user = Array(user.utf8)
+            claims.issued = WallClock.now()
             claims.end = milliseconds.map { WallClock.now() + $0 }
             return .success(claims)
         }

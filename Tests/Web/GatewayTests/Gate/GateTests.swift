@@ -18,7 +18,8 @@ struct GateTests {
     private func hookedSite(_ change: (inout GatewayConfiguration) -> Void = { _ in }) async throws -> GateSite {
         try await GateSite(
             rules: {
-                ($0.hooks.subscribe, $0.hooks.publish) = (HookEndpoint(.subscribe, "u"), HookEndpoint(.publish, "u"))
+                $0.hooks.subscribe = HookEndpoint(.subscribe, "u")
+                $0.hooks.publish = HookEndpoint(.publish, "u")
             },
             change
         )
@@ -174,7 +175,8 @@ struct GateTests {
             rules: { ($0.publishRate, $0.publishBurst) = (1, 200) },
             { $0.trustedProxies = [IPNetwork("127.0.0.0/8")].compactMap { $0 } }
         )
-        let (proxy, batch) = (try RawClient(port: site.node.port), "\(Array(0..<200))")
+        let proxy = try RawClient(port: site.node.port)
+        let batch = "\(Array(0..<200))"
         let clients = [ann, GateSite.bearer("bob"), "X-Forwarded-For: 192.0.2.1\r\n", "X-Forwarded-For: 192.0.2.2\r\n"]
         for status in [204, 429] {
             for client in clients {
@@ -281,9 +283,11 @@ struct GateTests {
     @Test("SDKs get the sender of a message from /ws, and clients of /ws the same bytes as without it")
     func plainSender() async throws {
         let site = try await GateSite(rules: { _ in }, { $0.broadcastRoom = "all" })
-        let (reader, writer) = (try site.sdk("bob"), try RawClient(port: site.node.port))
+        let reader = try site.sdk("bob")
+        let writer = try RawClient(port: site.node.port)
         _ = reader.ask(#"{"id":2,"subscribe":{"channel":"a"}}"#, id: 2)
-        #expect(writer.upgrade("/ws?room=a", headers: ann) == 101 && writer.text()?.contains("joined") == true)
+        #expect(writer.upgrade("/ws?room=a", headers: ann) == 101)
+        #expect(writer.text()?.contains("joined") == true)
         for room in [#","room":"a""#, ""] {
             writer.say(#"{"type":"message","content":1,"user":"boss"\#(room)}"#)
             #expect(writer.text() == #"{"type":"message","content":1,"user":"ann"\#(room)}"#)

@@ -152,7 +152,8 @@ struct PusherGateTests {
         tokens.add("ann", user: "ann", roles: ["worker"])
         tokens.add("bob", user: "bob", roles: ["visitor"])
         var app = PusherApp.Settings(id: "1", key: "k", roomPrefix: "shop:")
-        (app.sharesRooms, app.trustedRoles) = (true, ["worker"])
+        app.sharesRooms = true
+        app.trustedRoles = ["worker"]
         let other = PusherApp.Settings(id: "2", key: "other", roomPrefix: isTrustedByAll ? "blog:" : "shop:")
         let apps: [PusherApp] = [app, other].map { PusherApp($0, signer: GateSite.secrets) }
         let site = try await GateSite(rules: { _ in }, { ($0.tokens, $0.pusherApps) = (tokens, apps) })

@@ -22,8 +22,11 @@ struct RetryTests {
         let sampled = Span(.accepted, of: message[...], in: RoomName("a"), ratio: nil)
         let span = try #require(sampled)
         var settings = SpanExporter.Settings()
-        (settings.timeout, settings.delay) = (.seconds(60), .seconds(3600))
-        (settings.queueSize, settings.batchSize, settings.spansPerSecond) = (4, 2, 5)
+        settings.timeout = .seconds(60)
+        settings.delay = .seconds(3600)
+        settings.queueSize = 4
+        settings.batchSize = 2
+        settings.spansPerSecond = 5
         let oneRejected = "\n\u{2}\u{8}\u{1}"
         let cases: [(status: Int, body: String, requests: Int, failed: Int)] = [
             (200, "", 2, 0), (200, oneRejected, 2, 2), (500, "", 2, 4),

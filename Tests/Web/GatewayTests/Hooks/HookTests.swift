@@ -29,8 +29,10 @@ struct HookTests {
             rooms.hooks.subscribe = HookEndpoint(.subscribe, "url")
             rooms.hooks.publish = HookEndpoint(.publish, "url")
             var table = rooms
-            (table.prefix, table.table) = (Array("t".utf8), TableRules())
-            (configuration.namespaces, configuration.maxQueue) = ([rooms, table], 8)
+            table.prefix = Array("t".utf8)
+            table.table = TableRules()
+            configuration.namespaces = [rooms, table]
+            configuration.maxQueue = 8
         }
         await node.onLoop { _, shard in
             for endpoint in shard.configuration.hookEndpoints { shard.edge.backends.use(backend, for: endpoint) }
@@ -103,7 +105,8 @@ struct HookTests {
     @Test("hooks decide what the other rules allow or leave open, except reads of a room that names the client")
     func rules() {
         var claims = TokenClaims()
-        (claims.user, claims.rooms) = (Array("ann".utf8), [RoomName("given")])
+        claims.user = Array("ann".utf8)
+        claims.rooms = [RoomName("given")]
         let ann = Identity(claims)
         var namespace = GatewayNamespace()
         namespace.anonymousSubscribe = false

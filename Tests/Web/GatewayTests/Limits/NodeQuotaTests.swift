@@ -11,7 +11,8 @@ import Testing
 
     private func user(_ roles: String...) -> Identity {
         var claims = TokenClaims()
-        (claims.user, claims.roles) = ([97], roles)
+        claims.user = [97]
+        claims.roles = roles
         var identity = Identity(claims)
         identity.address = "192.0.2.1"
         return identity

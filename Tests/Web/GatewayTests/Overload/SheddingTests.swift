@@ -13,7 +13,8 @@ import Testing
         TestNode, RawClient
     ) {
         let node = try await TestNode.start {
-            ($0.writeMessages, $0.writeLimit) = (10_000, 4 << 20)
+            $0.writeMessages = 10_000
+            $0.writeLimit = 4 << 20
             if pings { ($0.pingInterval, $0.pingTimeout) = (.milliseconds(100), .seconds(1)) }
         }
         await node.onLoop { broker, _ in
@@ -42,7 +43,8 @@ import Testing
         }
         #expect(client.ask(publish(14, "a"), id: 14).contains(#""publish""#))
         let metrics = await node.metrics
-        #expect(metrics.refused(PolicyRefusal.overload) == 12 && metrics.readPauses > 0)
+        #expect(metrics.refused(PolicyRefusal.overload) == 12)
+        #expect(metrics.readPauses > 0)
         await node.onLoop { broker, _ in broker.shedder.tick(at: .zero) }
         #expect(client.text() == #"{"push":{"drain":{}}}"#)
         #expect(client.ask(publish(15, "low"), id: 15).contains(#""offset":1"#))

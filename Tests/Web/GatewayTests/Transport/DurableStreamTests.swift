@@ -130,7 +130,8 @@ import Testing
         }
         var history = HistoryResult(epoch: 1, offset: 4, publications: publications)
         var status = StreamStatus()
-        (status.end, status.options.contentType) = (3, "image/png")
+        status.end = 3
+        status.options.contentType = "image/png"
         history.stream = status
         let page = try StreamPage(history, from: .beginning, isStrict: false, at: 1100)
         var events: [UInt8] = []

@@ -115,7 +115,10 @@ struct EventStreamTests {
         var tokens = NamedTokens()
         tokens.add("nurse", user: "ann", roles: ["critical"])
         let node = try await TestNode.start {
-            ($0.tokens, $0.maxConnections, $0.reservedConnections, $0.reservedRoles) = (tokens, 4, 3, ["critical"])
+            $0.tokens = tokens
+            $0.maxConnections = 4
+            $0.reservedConnections = 3
+            $0.reservedRoles = ["critical"]
         }
         let clients = try ["", "", "&token=nurse"].map { try StreamClient(node, "/sse?room=a" + $0) }
         #expect(clients.map(\.status) == [200, 429, 200])

@@ -17,7 +17,8 @@ import Testing
     private func makeNode(_ type: String, with chunks: [[UInt8]] = [], end: UInt64? = nil) -> Node {
         let node = Node.quiet()
         var status = StreamStatus()
-        (status.options.contentType, status.end) = (type, end)
+        status.options.contentType = type
+        status.end = end
         node.broker.streams[room] = status
         for chunk in chunks { append(chunk, at: node) }
         return node

@@ -41,7 +41,8 @@ import Testing
             edge = ClientEdge(configuration: GatewayConfiguration(), loop: loop, broker: broker)
             let room = prefix == nil ? RoomName("orders") : nil
             var settings = RoomForwarder.Settings(name: "shop", room: room, events: names, attempts: attempts)
-            (settings.batchSize, settings.backlogLimit) = (batchSize, 1000)
+            settings.batchSize = batchSize
+            settings.backlogLimit = 1000
             forwarder = RoomForwarder(settings, edge, receiver, progress: prefix ?? { _ in nil }) { _ in }
             for _ in 0..<events { broker.append(RoomName("orders"), ForwarderTests.body) }
         }

@@ -47,7 +47,8 @@ private struct ReadOptions {
                 index += 2
             case _ where call.isWord(index, "streams") && more > 0:
                 guard more % 2 == 0 else {
-                    var (name, id) = ("XREAD", "$")
+                    var name = "XREAD"
+                    var id = "$"
                     if level >= FeatureLevel.redis8Commands {
                         (name, id) = isGroup ? ("'xreadgroup'", ">") : ("'xread'", "$")
                     }
@@ -136,7 +137,8 @@ extension Keyspace {
         // The command that runs again if it has to wait. In it, `$` is replaced by the current last ID.
         var waiting = call
         var body = RESPWriter(version: reply.version)
-        var (served, entries) = (0, 0)
+        var served = 0
+        var entries = 0
         var places: [(stream: StreamValue?, after: StreamID)] = []
         for index in options.keys {
             // As in Redis 7.2. This also applies if the command had to wait, and another of its keys got another type
@@ -194,7 +196,8 @@ extension Keyspace {
             places.append(try checkGroupRead(call, index, index + options.keys.count, group))
         }
         var body = RESPWriter(version: reply.version)
-        var (served, entries) = (0, 0)
+        var served = 0
+        var entries = 0
         var oldestDelivery = now
         for (index, after) in zip(options.keys, places) {
             let limit = options.limit(after: entries, body)
@@ -248,7 +251,8 @@ extension Keyspace {
         }
         if served > 0 { return writeRead(served, body, &reply) }
         guard let deadline = options.deadline else { return reply.nullArray() }
-        var (waiting, wake) = (call, deadline)
+        var waiting = call
+        var wake = deadline
         if let minimum = options.minimumIdle {
             // Looks again when an entry may have become idle, and then waits for the rest of the time.
             let due = max(oldestDelivery + min(minimum, 1 << 60), now + ReadOptions.claimInterval)

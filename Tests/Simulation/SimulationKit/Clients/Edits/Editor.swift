@@ -73,7 +73,8 @@ final class Editor: Client {
         pending = (command, next)
         if case .write(let write) = next, !write.key.isEmpty || write.terms.version > 0 { unanswered = write }
         request { broker, session in
-            let (room, token) = (EditModel.room, RequestToken(session: session, command: command))
+            let room = EditModel.room
+            let token = RequestToken(session: session, command: command)
             switch next {
             case .read(let since, let isReverse):
                 let position = since.map { Position(epoch: 0, offset: $0) }

@@ -49,7 +49,8 @@ final class Eraser: Client {
     }
 
     private func act() {
-        let (command, room) = (self.command(), self.room)
+        let command = self.command()
+        let room = self.room
         switch simulation.clientRandom.below(4) {
         case 0 where !stored.isEmpty:
             let (secret, position) = stored.remove(at: Int(simulation.clientRandom.below(UInt64(stored.count))))
@@ -94,7 +95,8 @@ final class Eraser: Client {
     }
 
     private func erase(_ scope: ErasureScope, in room: RoomName, epoch: UInt64, as purpose: Purpose) {
-        let (command, operation) = (self.command(), RoomOperation.erase(room, scope, epoch: epoch))
+        let command = self.command()
+        let operation = RoomOperation.erase(room, scope, epoch: epoch)
         requests[command] = purpose
         request { broker, session in broker.hub.perform(RequestToken(session: session, command: command), operation) }
     }
@@ -198,7 +200,8 @@ final class Eraser: Client {
         if let state = state(of: Eraser.roomOfCopies, in: cluster), state.roomsWithCopies.contains(Eraser.roomOfCopies)
         {
             let head = state.head(of: Eraser.roomOfCopies)
-            var (next, retryAt) = (head.first, Instant.zero)
+            var next = head.first
+            var retryAt = Instant.zero
             onCopies = { page in
                 offsets += page.filter { $0.offset >= next && origins.covers($0) }.map(\.offset)
                 next = max(next, page.last.map { $0.offset + 1 } ?? head.next)

@@ -109,7 +109,8 @@ final class FoldingBrowser: CentrifugoClient {
             if let last = position, last.offset > model.floor, !mayRestart {
                 simulation.fail("browser \(number) cannot go on from \(last), although nothing has expired")
             }
-            (position, messages) = (Position(epoch: epoch, offset: reply.offset), [:])
+            position = Position(epoch: epoch, offset: reply.offset)
+            messages = [:]
         }
         compare(with: model)
         for publication in reply.publications { take(publication) }
