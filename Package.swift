@@ -11,8 +11,8 @@ let hot: Set = [
 ]
 /// Release builds: these run once or mostly wait, so that optimizing them would only lengthen the build.
 let cold: Set = [
-    "AdminClient", "Backup", "ClusterConfiguration", "CommandKit", "Doctor", "ErasureTool", "Import", "Provisioning",
-    "Restore", "S3", "vencejo",
+    "AdminClient", "Backup", "BackupEngine", "ClusterConfiguration", "CommandKit", "Doctor", "ErasureTool", "Import",
+    "NodeAccess", "NodeData", "NodeKit", "Provisioning", "Restore", "S3", "vencejo",
 ]
 /// Debug builds with VENCEJO_OPTIMIZES: the full test run saves more time in these than optimizing them takes.
 let busy: Set = [
@@ -324,9 +324,8 @@ let wanted = closure(suites ?? Array(uses.keys))
 /// No target may have the name of one in an app that uses `VencejoClient`, even if the library does not need it. These
 /// get a prefix, and an alias lets our sources import them without it. Add each new target that is not a suite.
 let prefixed: Set = [
-    "Assets", "BackupLogs", "CTestLimits", "Channels", "CommandKit", "Detours", "Erasure",
-    "ErasureTool", "HTTP", "Harnesses", "JSON", "NodeAccess", "NodeData", "NodeKit", "NodeLimits", "NodeMonitoring",
-    "NodeSettings",
+    "Assets", "BackupLogs", "CTestLimits", "Channels", "CommandKit", "Detours", "Erasure", "ErasureTool", "HTTP",
+    "Harnesses", "JSON", "NodeAccess", "NodeData", "NodeKit", "NodeLimits", "NodeMonitoring", "NodeSettings",
     "Postgres", "PostgresOutbox", "RESPGateway", "S3", "TestKit",
 ]
 @MainActor func fullName(_ name: String) -> String { prefixed.contains(name) ? "Vencejo" + name : name }
