@@ -63,7 +63,8 @@ struct Leadership: Sendable {
     /// Follows a change of the membership. Returns false if the leader is no longer a voter, and must step down.
     mutating func adopt(_ membership: Membership, term: Term, log: inout RaftLog, output: inout RaftOutput) -> Bool {
         replicator.track(membership, log: log)
-        // The promises came from a quorum that need not overlap with that of the next change.
+        // The read lease rests on a quorum of the old membership, which has promised to elect nobody else. After one
+        // more membership change, a quorum without any of those voters could elect another leader.
         reads.dropLease()
         replicator.scheduleAll()
         guard membership.isVoter(id) else {

@@ -1,7 +1,9 @@
 import Primitives
 import Rooms
 
-/// The commands with bodies of folded messages that an owner has gathered, and not applied yet.
+/// Tracks an owner's commands that write bodies of folded messages to the log, from when they are added to a batch
+/// until they are applied. The owner uses this to avoid repeating a write, and to keep a rewrite for erasures from
+/// missing a body that is still in flight.
 struct FoldWrites {
     enum Subject {
         /// The room's messages up to this version are about to leave memory.
@@ -12,14 +14,16 @@ struct FoldWrites {
     }
 
     private enum Stage {
-        /// This many entries are proposed up to and including its own.
+        /// The command waits in an entry that is not proposed yet. `entries` is that entry's place in the queue: 1 if
+        /// it is proposed next.
         case gathered(entries: Int)
         case proposed(LogIndex)
     }
 
     private struct Write {
         let subject: Subject
-        /// The partition's number of erasures when the bodies were known to be current.
+        /// The partition's number of erasures when the command was added to a batch. The command may contain text that
+        /// later erasures have removed.
         let erasures: UInt64
         var stage: Stage
     }

@@ -16,11 +16,14 @@ final class FoldedReads {
 
     private static let loadsMax = 8
 
-    /// The owner owns this. Reads and jobs keep the owner's replica alive.
+    /// Unowned, because the `RoomOwner` holds this object. Pending log reads and jobs cannot outlive the `RoomOwner`,
+    /// because they keep its replica alive.
     private unowned let owner: RoomOwner
     private let context: ShardContext
+    /// Reads that wait until their room's history has been folded.
     private var forReplay: [Waiting] = []
     private var nextReview = Instant.zero
+    /// Reads that need spilled messages, and wait because `loadsMax` log reads are already running.
     private var forLog: Deque<Waiting> = []
     private var loads = 0
 
@@ -36,6 +39,8 @@ final class FoldedReads {
         forLog = []
     }
 
+    /// Whether the room's folded messages may be incomplete: part of its history has yet to be folded, or the feature
+    /// level has risen and the partition has yet to adopt the format that spills messages.
     private func isIncomplete(_ room: RoomName) -> Bool {
         owner.acceptsWrites && owner.folds.awaitsFormat || owner.withState { $0.unfoldedOffsets(of: room) } != nil
     }

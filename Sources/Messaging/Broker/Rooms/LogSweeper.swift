@@ -6,7 +6,8 @@ import Rooms
 /// Moves the retained messages of a partition to the end of its log, so that the rest of the log can be dropped. It
 /// does so when most of the log has expired, and for erasures.
 final class LogSweeper {
-    /// The owner owns this. Reads and jobs keep the owner's replica alive.
+    /// Unowned, because the `RoomOwner` holds this object. Pending log reads and jobs cannot outlive the `RoomOwner`,
+    /// because they keep its replica alive.
     private unowned let owner: RoomOwner
     private let context: ShardContext
     private var sweep = SweepSchedule()
@@ -43,6 +44,8 @@ final class LogSweeper {
     private func rewriteForErasures() -> Bool {
         let delay = context.settings.erasureDelay
         let cleanup = context.settings.cleanup
+        // `settled` keeps the rewrite from covering erasures that came after a write of folded messages that is still
+        // in flight, because that write may put the erased text into the log again.
         switch rewrites.next(
             &owner.state,
             at: context.now,
@@ -58,7 +61,9 @@ final class LogSweeper {
             continueSweep(from: 0)
         case .report(let erasure):
             owner.gather { batch in
-                // Once rewritten, a record could make way before the cluster has searched for its copies.
+                // Once the log is rewritten for an erasure, the ledger may drop that erasure's record to make space.
+                // This format makes the ledger keep the record until the cluster has searched for copies of the
+                // messages.
                 if context.featureLevel >= FeatureLevel.finishedErasures {
                     batch.adopt(format: PartitionFormat.finish)
                 }
@@ -99,7 +104,8 @@ final class LogSweeper {
         var part = begun
         var bytes = 0
         var isFull: Bool {
-            // The messages of a large entry may need a whole entry again.
+            // Stop before a large entry: once moved, its messages may fill a whole new entry, and leave no space for
+            // those that are already collected.
             if part.index > part.start, entries.first?.data.count ?? 0 > RoomEntryWriter.largeCommandBytes {
                 return true
             }

@@ -60,6 +60,7 @@ final class TurnRunner {
             guard context.agenda.pumpReplicas(with: driver) else { break }
         }
         assert(isCutShort || context.agenda.isEmpty, "a turn leaves no scheduled work behind")
+        // Shares this shard's count of commands in flight with the other shards, and picks up theirs.
         hub.inFlight.exchange()
         appends.submit()
         guard hub.hasDirectives else { return }

@@ -2,12 +2,17 @@ import EventLoops
 import Primitives
 import Rooms
 
-/// Searches a copy of a partition's state and its log for what an erasure's command cannot name.
+/// Finds messages that have to be erased but whose offsets are unknown: those that a user has sent, and copies such as
+/// dead letters. It searches a copy of one partition's state and its log, and answers in pages.
+///
+/// The log is read either in one *pass* for all rooms, or room by room. Folded messages and rows are always read room
+/// by room.
 struct ErasureSearch: Sendable {
     enum Goal: Sendable {
-        /// Those of a user.
+        /// The messages of the user that the filter names.
         case messages(ErasureFilter)
-        /// All of them, because the erasures that they may belong to are in other partitions.
+        /// All dead letters and other copies in the partition. The caller picks those to erase, because their originals
+        /// may have been erased in other partitions.
         case letters(DeadLetterRooms)
     }
 
@@ -34,7 +39,8 @@ struct ErasureSearch: Sendable {
             key = Hex.decode(Array(words[3].utf8)) ?? []
         }
 
-        /// A whole key may not fit into a request. After its beginning, some rows are found again.
+        /// Holds only the first 256 bytes of a row's key, because a whole key may not fit into a request. The next page
+        /// resumes after that prefix, and so may report some rows again.
         var cursor: String {
             "\(Hex.text(Array(room.bytes)))-\(part.rawValue)-\(offset)-\(Hex.text(Array(key.prefix(256))))"
         }
@@ -48,14 +54,15 @@ struct ErasureSearch: Sendable {
 
     /// About how much of the log is read for the sample of one room.
     private static let sampleBytes = 64 << 10
-    /// The most entries that a pass asks for at once.
+    /// The most log entries that a pass over the log reads at once.
     private static let passEntries: LogIndex = 4096
-    /// Begins the cursors that follow a pass over the log.
+    /// The prefix of a cursor once the pass over the log is complete, and only folded messages and rows are left.
     private static let afterPass = "after"
 
     let goal: Goal
     let passes: LogPasses
-    /// Returns the first of these entries of the log, or none if it cannot be read.
+    /// Reads the log entries at these indexes. A size limit may leave out the later ones. Returns none if the log
+    /// cannot be read.
     let entries: @Sendable ([LogIndex]) async -> [Entry]
 
     /// Returns nil if the log cannot be read.
@@ -66,7 +73,9 @@ struct ErasureSearch: Sendable {
         if cursor.hasPrefix(ErasureSearch.afterPass) || cursor.contains("-") {
             return await page(ofRoomsIn: &state, after: cursor)
         }
-        // Reading room by room would read each entry again for every room that it has a message of.
+        // A pass is the default, because reading room by room reads an entry again for every room that has a message in
+        // it. The search for copies only samples most rooms, so it goes room by room if the samples are smaller than
+        // the log.
         if case .letters = goal, state.roomCount * ErasureSearch.sampleBytes < state.logBytes {
             return await page(ofRoomsIn: &state, after: "")
         }

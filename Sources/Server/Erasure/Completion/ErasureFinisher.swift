@@ -5,8 +5,8 @@ import Logging
 import Primitives
 import Rooms
 
-/// Finishes erasures without a command: erases the copies of their messages, waits until every member's files are
-/// clean, and notes that in the partitions' ledgers.
+/// Finishes erasures in the background, so that nobody has to run `vencejo erase`: erases the copies of their messages,
+/// waits until every member's files are clean, and notes that in the partitions' ledgers.
 ///
 /// Every node has one. That of the node which owns the first partition with unfinished erasures works for all. The
 /// ledgers say what is left to do and each step may be repeated, so another node simply begins again after a failover.
@@ -14,9 +14,9 @@ import Rooms
 /// A standby copies the primary's erasures of copies, and only has to clean its files. It cannot write to the ledgers,
 /// so its nodes remember what they have seen to be clean.
 package struct ErasureFinisher {
-    /// The erasures whose copies are erased, while their messages leave the files.
+    /// One wait for clean files. It covers a fixed set of erasures, whose copies have already been erased.
     private struct Round {
-        /// By partition.
+        /// By partition: the newest erasure that the round covers.
         let marks: [Int: ErasureLedger.Mark]
         var files: CleanFiles
     }
@@ -94,8 +94,8 @@ package struct ErasureFinisher {
         }
     }
 
-    /// Erases the copies of all erasures so far. A round that is under way keeps its goal, so that a stream of erasures
-    /// cannot postpone it for ever.
+    /// Erases the copies of all erasures so far, and begins a round unless one is under way. A running round is not
+    /// extended to the newer erasures, so that a stream of erasures cannot postpone its end for ever.
     private mutating func begin(_ client: inout ErasureClient, partitions: Int, isStandby: Bool) async throws {
         let start = MonotonicClock.now()
         guard start >= nextSweep else { return }

@@ -7,9 +7,12 @@ import Sessions
 /// All that decides what a webhook sends, and how.
 struct WebhookDefinition: Equatable, Sendable {
     let hook: ClusterConfiguration.Webhook
-    /// Nil for a prefix.
+    /// The room whose messages are sent. Nil if the webhook has a `room_prefix` instead.
     let room: RoomName?
     private let keys: [[UInt8]]
+    /// The secret lacks `whsec_`, so requests carry two signatures: one keyed with the secret as written, and one with
+    /// the secret decoded as base64, as Standard Webhooks libraries do. A receiver that compares the whole header
+    /// accepts only a single signature.
     private let signsTwice: Bool
     private let app: ClusterConfiguration.PusherApp?
     /// Nil unless it delivers the events of a Pusher app.

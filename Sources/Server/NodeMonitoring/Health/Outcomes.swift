@@ -18,7 +18,8 @@ package struct Outcomes: Equatable, Sendable {
         case accepted(Credential)
         /// The credential does not match the node's secrets.
         case refused(Credential)
-        /// For Redis clients, this includes the connections that are turned away.
+        /// New connections. The gateway counts only completed handshakes. The Redis port counts every connection that
+        /// it accepts, including those that it then turns away.
         case admitted(Door.Port)
         case turnedAway(Door.Reason)
         case hookCalled(Hook)
@@ -33,7 +34,7 @@ package struct Outcomes: Equatable, Sendable {
 
     init(_ counts: [Kind: UInt64] = [:]) { self.counts = counts.filter { $0.value > 0 } }
 
-    /// All since a shard's start.
+    /// Collects a shard's totals since it started.
     init(_ requests: RequestOutcomes, _ gateway: GatewayMetrics, _ resp: RESPMetrics? = nil) {
         var counts: [Kind: UInt64] = [:]
         counts[.served] = requests.served

@@ -32,6 +32,7 @@ struct SpillBlock: Sendable {
             var reader = ByteReader(raw)
             while !reader.isAtEnd {
                 let start = reader.position
+                // Unpacking cannot fail: the block has packed these bytes itself, or checked them when it was decoded.
                 guard let message = try? FoldedMessage(unpacking: &reader, from: base) else {
                     preconditionFailure("a block has only what it has packed or checked")
                 }

@@ -4,15 +4,18 @@ import Primitives
 /// Since feature level 6.
 package struct SpillRecord: Sendable {
     enum Purpose: Sendable {
-        /// They are the room's oldest resident messages.
+        /// Frees memory: the messages are the room's oldest resident ones.
         case eviction
-        /// They are in a part of the log that a sweep is about to drop.
+        /// Keeps the messages: their bodies are in a part of the log that a sweep is about to drop.
         case relocation
-        /// A replay of the `unfolded` offsets has found them, and has covered all below `end`.
+        /// `FoldReplay` has built the messages from the room's history. `unfolded` is the range of offsets that was
+        /// left to fold, and this record completes those below `end`.
         ///
-        /// - Parameter erasures: the partition's number of erasures before the replay read the history.
+        /// - Parameter erasures: the partition's number of erasures before the replay read the history. The record is
+        ///   ignored if a later erasure may concern the room.
         case replay(unfolded: Range<UInt64>, end: UInt64, erasures: UInt64)
-        /// It has no messages, but a part of the oversized body with which the replay's next record ends.
+        /// Carries one piece of a body that is too large for a record, and no messages. Replicas join the pieces in
+        /// memory. The body belongs to the last message of the next `replay` record.
         case part([UInt8], position: Int, erasures: UInt64)
     }
 
@@ -23,7 +26,8 @@ package struct SpillRecord: Sendable {
     package let room: RoomName
     let epoch: UInt64
     let purpose: Purpose
-    /// In the order of their versions. They are resident in a new record, and spilled in a decoded one.
+    /// In the order of their versions. In a record that is about to be written, the messages hold their bodies. In a
+    /// decoded record, they hold only the places of their bodies in the log entry.
     let messages: [FoldedMessage]
 
     init(room: RoomName, epoch: UInt64, purpose: Purpose, messages: [FoldedMessage]) {
@@ -92,8 +96,9 @@ package struct SpillRecord: Sendable {
     }
 }
 
-/// The command that precedes a change to a spilled message. Replicas decide the change by this body, so that none has
-/// to read its disk while it applies an entry. Since feature level 6.
+/// The command that precedes a change to a spilled message, and carries that message's current body. Replicas check and
+/// apply the change against this body, so that none has to read its disk while it applies an entry. Since feature level
+/// 6.
 package struct LoadedMessage: Sendable {
     let room: RoomName
     let offset: UInt64
@@ -112,10 +117,10 @@ package struct LoadedMessage: Sendable {
         messageBytes + change.body.count + 2 * change.room.count + 256 <= RoomEntryWriter.commandBytesMax
     }
 
-    /// What of it goes into the log with a change. An edit replaces the payload, and so needs only the rest. Nil if the
-    /// message would become too large.
+    /// Returns this message as it is logged in front of a change. For an edit, the payload is left out, because the
+    /// edit replaces it. Nil if `command` is not a change, or if the two do not fit into one log entry.
     ///
-    /// - Parameter command: of a relay's stream.
+    /// - Parameter command: the encoded change, as a relay has sent it.
     package func fitting(beside command: ArraySlice<UInt8>) -> LoadedMessage? {
         guard let change = PublishCommand(changeIn: command) else { return nil }
         var loaded = self
@@ -153,7 +158,7 @@ package struct ChangedMessage: Hashable, Sendable {
         offset = change.message
     }
 
-    /// - Parameter command: of a relay's stream.
+    /// - Parameter command: an encoded command, as a relay has sent it.
     package init?(encoded command: ArraySlice<UInt8>) {
         guard let change = PublishCommand(changeIn: command) else { return nil }
         self.init(change)
@@ -161,7 +166,7 @@ package struct ChangedMessage: Hashable, Sendable {
 }
 
 extension PublishCommand {
-    /// Nil unless the command of a relay's stream is a change.
+    /// Decodes a command that a relay has sent. Nil unless it is a change to a message.
     fileprivate init?(changeIn command: ArraySlice<UInt8>) {
         let content = OutboxStamp.content(of: command) ?? command
         guard let flags = content.first, flags & ~31 == PublishCommand.changeFlag,

@@ -10,7 +10,8 @@ struct LogMilestones: Sendable {
         var index: LogIndex
         /// Bytes of all entries before this one.
         var written: UInt64
-        /// The log's time at this entry.
+        /// The partition's clock (`PartitionState.now`) at this entry. It follows the entries' timestamps, but never
+        /// goes back.
         var clock: Timestamp
     }
 

@@ -1,16 +1,20 @@
 import Rooms
 
-/// The messages that a folded subscriber has, so that it only gets the changes to those.
+/// Remembers which messages a subscriber has received, so that it gets only the changes to those. It serves
+/// subscriptions with `vencejo.filter_changes`, which have a filter and are *folded*: they start with whole messages
+/// that have their changes applied.
 struct ReceivedMessages {
     enum Verdict {
         case pass, skip
-        /// A whole message that no longer passes is of use only to a subscriber that has it, like an edit.
+        /// Send this whole message as an edit. Its new tags fail the filter, but the subscriber may have it from
+        /// before. A subscriber applies an edit to a message that it has, and ignores any other.
         case passAsEdit
         /// New tags make a message pass that the subscriber may lack. It has to read folded messages again from here.
         case refold
     }
 
-    /// Beyond this number, the older half counts as unknown.
+    /// The most offsets that are remembered. Beyond that, the older half is dropped, and `unknownThrough` rises to
+    /// cover it.
     private static let offsetsMax = 4096
 
     /// The subscriber may have any message up to this offset, from an earlier subscription for example.
