@@ -5,7 +5,8 @@ import Primitives
 ///
 /// Results are in the log, so they must never change.
 package enum JSONFingerprint {
-    /// Leaves room for a call's own levels around the deepest message.
+    /// The input is the payload of an outbox row: an API call that wraps a message in further levels of JSON. The limit
+    /// allows for those levels around a message of the maximum depth.
     private static let depthLimit = 2 * JSONScanner.maximumDepth
 
     /// Nil if the text is not JSON, or is nested too deeply.

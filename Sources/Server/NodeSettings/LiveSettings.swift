@@ -22,11 +22,12 @@ package final class LiveSettings: Sendable {
         case tokenKeys = "token signing keys"
     }
 
-    /// Prepares a new configuration, and returns a closure that puts it into effect. If one part throws, no part
-    /// changes.
+    /// How one component of the node takes a reload. The function checks and prepares the new configuration file, and
+    /// returns a closure that puts it into effect. If one part throws, no part changes.
     package typealias Part = @Sendable (ClusterConfiguration) throws -> @Sendable () -> Void
 
-    /// The same for a part that follows the `RunningConfiguration` instead of the file.
+    /// Like `Part`, but also receives the configuration that will be in force (`RunningConfiguration`). That differs
+    /// from the file in the settings that wait for a restart.
     package typealias RunningPart =
         @Sendable (_ running: ClusterConfiguration, _ file: ClusterConfiguration) throws -> @Sendable () -> Void
 
@@ -61,7 +62,8 @@ package final class LiveSettings: Sendable {
     /// The configuration that was applied last.
     package var current: ClusterConfiguration { state.withLock { $0.last } }
 
-    /// The start's configuration, with the application's settings and the limits that are in force.
+    /// The configuration in force: the one that the node started with, plus the reloaded limits and application
+    /// settings, such as namespaces and webhooks. See `RunningConfiguration`.
     package var running: ClusterConfiguration { state.withLock { $0.running.current } }
 
     /// The subjects whose last reload has failed, so that the node still uses their previous version.
@@ -91,7 +93,8 @@ package final class LiveSettings: Sendable {
             state.parts.append(part)
             return state.wasReloaded ? (state.running.current, state.last) : nil
         }
-        // If the part rejects it, its settings wait for a restart, as the reload has reported.
+        // If the part rejects the reload that it has missed, it keeps its settings until a restart. That matches the
+        // reload's report, which listed them as waiting because the part was not registered yet.
         if let missed, let change = try? part(missed.running, missed.file) { change() }
     }
 

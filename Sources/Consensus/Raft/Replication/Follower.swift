@@ -53,7 +53,8 @@ struct Follower: Sendable {
         output.acknowledge(through: request.lastIndex, to: sender, term: term)
     }
 
-    /// Takes the commit index of a heartbeat. A faulty replica asks for its repair instead, until that has started.
+    /// Takes the commit index of a heartbeat. A replica that may have lost acknowledged entries (`isFaulty`) asks the
+    /// leader for a repair instead, until the repair has started in this term.
     func learn(
         commit: LogIndex,
         from sender: NodeID,
@@ -65,7 +66,9 @@ struct Follower: Sendable {
         if integrity.needsRepairRequest(in: term) {
             output.send(.appendReply(log.repairRequest), to: sender, term: term)
         } else if !integrity.isFaulty || log.term(at: commit) == term {
-            // The leader caps `commit` at what it believes we have. After a loss, only an entry of its term proves it.
+            // The leader caps `commit` at what it believes this replica has, which may be wrong if the replica has lost
+            // entries. A faulty replica therefore trusts `commit` only if its own entry at that index is of the
+            // leader's term, which proves that the two logs match up to there.
             if commit > log.lastIndex { anomalies.commitsBeyondLog += 1 } else { log.commitTo(commit) }
         }
     }

@@ -5,10 +5,12 @@ import Raft
 
 /// Answers reads from this node's replica of a key partition that another node owns (`keys.replica_read_lag`).
 ///
-/// The relay asks the owner for its position in the log. Once the replica has applied that much, it has everything that
-/// was answered before the question, and serves reads until the question is older than the permitted lag. Any other
-/// answer of the owner may show a later state, which no client of this node may fall behind. Reads then wait for the
-/// answer to a new question.
+/// In each *round*, the relay asks the owner for its position in the log. Once the replica has applied the log up to
+/// there, it has every write that was acknowledged before the question. It then serves reads until the question is
+/// older than the permitted lag.
+///
+/// Whatever else the owner sends to this node, such as the reply to a write, may reveal a state that the replica lacks.
+/// No client of this node may see an older state afterwards, so reads then wait for a new round.
 final class ReplicaReads {
     private struct Read {
         let batch: ArraySlice<UInt8>
@@ -78,8 +80,8 @@ final class ReplicaReads {
         relay.mark()
     }
 
-    /// Returns nil for a batch that only the owner can answer: a script, a slow read, one whose misses are published,
-    /// and one that meets a deadline which the log has not reached.
+    /// Returns nil for a batch that only the owner can answer: a script, a slow read, any read while `keymiss`
+    /// notifications are on, and a read that would observe an expiry before the log's clock has reached it.
     private func run(_ batch: ArraySlice<UInt8>, on keys: KeyOwner) -> KeyOutcome? {
         guard !keys.slow.isBusy, keys.levels.isAgreed, !batch.withUnsafeBytes(KeyBatch.mayRunScript),
             keys.effort(ofBatch: batch) < context.settings.slowElements
@@ -104,7 +106,8 @@ final class ReplicaReads {
 
     // MARK: Rounds
 
-    /// Asks for the reads of this turn, or to renew the permission before it ends.
+    /// Starts a round if reads are waiting for one. Also starts one when half of the permitted lag has passed since the
+    /// last round, so that the replica can go on serving reads without a pause.
     func flush() {
         let isDue = rounds.isEmpty && currentAt.map { (context.now - $0) * 2 > lag } == true
         guard !unasked.isEmpty || isDue else { return }

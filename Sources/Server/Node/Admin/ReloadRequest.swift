@@ -22,7 +22,8 @@ struct ReloadRequest: Sendable {
         guard !isDryRun else { return await preview() }
         var report = reload.run()
         guard report.error == nil else { return report }
-        // Each loop takes the new settings before this task.
+        // Waits until every shard has the new settings. The reload has queued them on each loop, so they are applied
+        // before this empty task runs.
         for edge in backplane.edges { _ = try? await edge.shard.loop.submit {}.get() }
         guard let agreement = backplane.agreement else { return report }
         let deadline = MonotonicClock.now() + ReloadRequest.agreementTimeout
@@ -53,8 +54,8 @@ struct ReloadRequest: Sendable {
 }
 
 extension NamespaceTable {
-    /// Says for which prefixes this table keeps fewer messages than the current one, whose rooms may have had another
-    /// namespace.
+    /// Describes each prefix for which this table keeps fewer messages than `current`. The prefixes of both tables are
+    /// compared, because adding or removing a namespace moves its rooms to another one.
     func shortenings(from current: NamespaceTable) -> [String] {
         let prefixes = Set((policies + current.policies).map(\.prefix)).sorted { $0.lexicographicallyPrecedes($1) }
         return prefixes.compactMap { (prefix: [UInt8]) -> String? in

@@ -15,7 +15,8 @@ final class ChannelAudit: Sendable {
     /// Nil while no namespace is audited.
     private let namespaces = RankedLock<(index: PrefixIndex, isAudited: [Bool])?>(.registry, nil)
 
-    /// Returns nil if no namespace could turn it on.
+    /// Returns nil if there is no audit log or `admin.audit_rooms` is off. Otherwise the audit exists even while no
+    /// namespace is audited, because a reload can add one.
     init?(_ configuration: ClusterConfiguration, _ trail: AuditTrail) {
         guard configuration.admin.auditsRooms, !configuration.admin.auditLog.isEmpty else { return nil }
         self.trail = trail

@@ -1,12 +1,13 @@
 import Admin
 import NodeSettings
 
-/// The known causes of trouble as numbers, for the conditions.
+/// Metrics for the known causes of trouble on a node. The alert conditions are evaluated on them.
 package struct HealthMetrics {
     var isFailing: Bool
     var isOutOfDescriptors: Bool
     var uncleanRestarts: Int
     var failedReloads: Int
+    /// The reasons for which the node refuses nearly all new clients, as `Door` has judged.
     var turnedAway: [Door.Reason]
     var stalledConsumers: Int
     var records: RecordUsage
@@ -76,7 +77,7 @@ package struct HealthMetrics {
         ]
     }
 
-    /// Of the names of the settings that differ from those of most nodes.
+    /// Metrics whose input is the names of this node's settings that differ from those of most nodes.
     package static var settings: [Metric<[String]>] {
         let help = "1 for each secret that differs from that of most nodes. Absent in Redis mode."
         return [

@@ -5,7 +5,7 @@ package enum Subscribed: Hashable, Comparable, Sendable {
     /// The hash of a channel's name. Names would be larger, and can contain personal data.
     case channel(UInt64)
     case pattern(Glob)
-    /// Stands for more channels and patterns than a node lists.
+    /// Matches every channel. A node reports this instead of its channels and patterns if it has too many to list.
     case everything
 
     package init(channel name: some Sequence<UInt8>) {

@@ -2,17 +2,24 @@ import JSON
 import Primitives
 
 /// A message of an editable room with its changes applied.
+///
+/// To free memory, the owner *spills* messages: it writes them to the log in a `SpillRecord`, and replicas keep only
+/// their metadata, in a `SpillBlock`.
 struct FoldedMessage: Sendable {
     enum Content: Sendable {
         /// An encoded `MessageBody`, whose payload is at its end and so can grow in place.
         case resident([UInt8])
+        /// The body is in the log, at this place.
         case spilled(SpillPlace)
-        /// In a block or a record: the body is too large for the log, and `SpilledMessages` keeps it in memory.
+        /// The body is too large for a log entry, so `SpilledMessages` keeps it in memory. Only the copies of a message
+        /// in a `SpillBlock` or a `SpillRecord` have this case.
         case oversized(size: Int)
-        /// With the user who sent it, because the log may still have a backend's edits of its text.
+        /// The message was removed. Its sender is kept so that erasing that user still finds the message: the log may
+        /// hold a backend's edits of its text, which name no sender.
         case removed(sender: UserKey)
         case erased
-        /// It was not folded at the time, and its beginning has left the history since.
+        /// The message cannot be rebuilt: by the time the history was folded, the original had expired, and only
+        /// changes to it were left.
         case lost
     }
 
@@ -28,7 +35,7 @@ struct FoldedMessage: Sendable {
 
     let offset: UInt64
     let timestamp: Timestamp
-    /// The offset and the time of its latest publication.
+    /// The offset and the time of the latest change, or of the message itself if it was never changed.
     private(set) var version: UInt64
     private(set) var time: Timestamp
     var content: Content
@@ -36,7 +43,8 @@ struct FoldedMessage: Sendable {
     private(set) var editor: MessageChange.Editor?
     /// Whether any change has replaced its tags.
     private(set) var wasRetagged = false
-    /// Whether the latest change was an append. It only guides the owner, and is not replicated.
+    /// Whether the latest change was an append. The owner avoids spilling a large message that is still growing. Not
+    /// replicated, because only the owner chooses what to spill.
     private(set) var isGrowing = false
 
     /// - Parameter publication: a message, or the marker of an erased one.
@@ -75,7 +83,8 @@ struct FoldedMessage: Sendable {
         }
     }
 
-    /// As a record has it.
+    /// The message as a `SpillRecord` or a `SpillBlock` stores it: a body that is too large for the log is replaced by
+    /// its size.
     var recorded: FoldedMessage {
         var message = self
         if size > FoldedMessage.spilledBytesMax { message.content = .oversized(size: size) }
@@ -84,9 +93,11 @@ struct FoldedMessage: Sendable {
 
     // MARK: Changing
 
-    /// Returns why `piece` cannot change it, or nil if it can.
+    /// Returns why a change cannot be applied to this message, or nil if it can.
     ///
-    /// - Parameter expected: a version, or 0.
+    ///
+    /// - Parameter piece: the body of the change, which is an edit, an append or a removal.
+    /// - Parameter expected: the version that the message must have, or 0 to accept any.
     func refusal(of piece: MessageBody, expected: UInt64, isFromBackend: Bool, maxBytes: Int, now: Timestamp)
         -> PublishOutcome?
     {
@@ -99,7 +110,7 @@ struct FoldedMessage: Sendable {
         case .lost: return .changeRefused(.expired)
         }
         let followsLevel6 = piece.change?.editor != nil
-        // Histories serve a message beyond its time to live, so it must stay removable.
+        // A message whose time to live has passed can still be read from the history, so removing it stays allowed.
         let isStale = Publication(offset: offset, timestamp: timestamp, body: body).isStale(at: now)
         if isStale, !(followsLevel6 && piece.change?.kind == .remove) { return .changeRefused(.expired) }
         guard let message = try? MessageBody(decoding: body) else { return .changeRefused(.removed) }
@@ -127,8 +138,11 @@ struct FoldedMessage: Sendable {
         return value[(value.startIndex + 1)..<end]
     }
 
-    /// What binary data continues. The start of any bytes may happen to be valid JSON, but a string that was sent as
-    /// JSON is text. Only the empty one may begin either.
+    /// Returns the bytes of `message` that a binary append extends, or nil if the message is text.
+    ///
+    /// A payload that is stored as JSON counts as bytes, because the first part of binary data can happen to be valid
+    /// JSON. The exception is a string that was sent as JSON rather than in base64, which is text. An empty string
+    /// counts as no bytes, so that it can begin either a text or a binary message.
     private static func bytes(of message: MessageBody) -> ArraySlice<UInt8>? {
         guard message.isJSON, !message.tags.starts(with: ScalarMark.emptyTags.dropLast()),
             let text = appendable(in: message)
@@ -244,7 +258,8 @@ struct FoldedMessage: Sendable {
             body.isEmpty ? .removed(sender: sender) : MessageBody.isTombstone(body[...]) ? .erased : .resident(body)
     }
 
-    /// Where the messages of a block or a record begin. Their numbers are stored as distances from it.
+    /// The reference values of a `SpillBlock` or a `SpillRecord`. To save space, each message stores its version and
+    /// time as differences from these. `entry` is the log entry that holds the bodies.
     struct Base: Sendable {
         var version: UInt64 = 0
         var time: Timestamp = 0
@@ -273,7 +288,8 @@ struct FoldedMessage: Sendable {
         }
     }
 
-    /// A body that follows is not copied. The message refers to its place in what `reader` reads.
+    /// Decodes what `pack` has written. A body that is stored inline is skipped instead of copied: the message becomes
+    /// `.spilled`, with the body's position in `reader`. For a record, `reader` must therefore span the whole entry.
     init(unpacking reader: inout ByteReader, from base: Base) throws(DecodeError) {
         version = base.version &+ (try reader.readVarint())
         let changes = try reader.readVarint()

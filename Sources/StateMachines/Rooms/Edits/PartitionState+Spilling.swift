@@ -9,7 +9,8 @@ extension PartitionState {
     /// False if every change can be decided from memory.
     package var mayNeedLoading: Bool { folds.logStart != nil || folds.firstIncomplete != nil }
 
-    /// Approximate size of what a sweep of the whole log would write.
+    /// About how many bytes a `LogSweep` of the whole log would copy to the log's end: the retained messages and the
+    /// spilled ones.
     package var sweepBytes: Int { retainedBytes + folds.spilledLogBytes }
 
     // MARK: Applying
@@ -32,7 +33,8 @@ extension PartitionState {
         roomVisits += record.messages.count / 4
     }
 
-    /// Has the owner fold those messages of the room's history that are not folded.
+    /// Marks the part of the room's history that has no folded messages as unfolded, so that the owner folds it with a
+    /// `FoldReplay`.
     mutating func reopenFold(of slot: Int) {
         guard canSpill, case .some = rooms[slot].policy.edits else { return }
         let first = rooms[slot].first
@@ -44,7 +46,8 @@ extension PartitionState {
     /// What the owner has to do before it proposes a change.
     package enum ChangeNeed {
         case nothing
-        /// The message is in memory, unless an eviction of this version is on its way through the log.
+        /// The message is in memory. If the owner has already proposed to evict this version, the change must wait,
+        /// because the body will have left memory by the time the change is applied.
         case resident(version: UInt64)
         case body(SpillPlace, version: UInt64)
         case replay
@@ -81,9 +84,11 @@ extension PartitionState {
         roomIndex[room].flatMap { folds[$0]?[offset] } != nil
     }
 
-    /// Returns the messages that are still read from a record of the log, with their bodies.
+    /// Returns those messages of `record` whose current bodies are still the copies in that record, with the bodies
+    /// loaded. A sweep must move these before it drops the record.
     ///
-    /// - Parameter data: that of the record's entry.
+    ///
+    /// - Parameter data: the bytes of the log entry that contains `record`.
     func currentMessages(of record: SpillRecord, in data: [UInt8]) throws(DecodeError) -> [FoldedMessage] {
         guard let slot = roomIndex[record.room] else { return [] }
         var messages = folds[slot]?.spilled.current(among: record.messages) ?? []

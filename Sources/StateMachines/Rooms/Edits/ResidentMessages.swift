@@ -31,7 +31,7 @@ struct ResidentMessages: Sendable {
     var count: Int { rows.count }
     var memory: Int { bodyBytes + rows.count * ResidentMessages.overheadPerMessage }
     var lowestOffset: UInt64? { rows.first?.offset }
-    /// Of the message that leaves next.
+    /// The version and time of the least recently published or changed message, which `removeOldest` removes next.
     var oldest: (version: UInt64, time: Timestamp)? { marks.first.map { ($0.version, $0.time) } }
 
     private func row(of offset: UInt64) -> Int? {

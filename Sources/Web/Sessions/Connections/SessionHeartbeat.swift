@@ -36,7 +36,7 @@ struct SessionHeartbeat {
     func joined(namespace row: Int32) {
         guard let wanted = edge.namespaces[row].heartbeat, wanted.isTighter(than: profile) else { return }
         session.heartbeatChoice.namespace = row
-        // The next ping moves forward. The deadline for a pending pong stays the same.
+        // The tighter interval may make the next ping earlier. The deadline for a pending pong stays the same.
         guard session.pings.next < .distantFuture else { return }
         session.pings.next = min(session.pings.next, edge.now + wanted.pingInterval)
         edge.timers.arm(session.connection, at: session.pings.next)

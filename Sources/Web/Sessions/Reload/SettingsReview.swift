@@ -27,8 +27,10 @@ struct SettingsReview {
     /// A connect hook decides on clients without a token from now on.
     private let gainsConnectHook: Bool
     private let newDeadLetterRooms: Set<RoomName>
-    /// These comparisons are slow, and the same for many clients.
+    /// Caches whether each origin is allowed, because the check is slow and many clients share an origin.
     private var allowedOrigins: [String: Bool] = [:]
+    /// Caches whether the access rules differ, by the pair of a room's former and new namespace row. That comparison is
+    /// slow too, and the same for many clients.
     private var changedAccess: [SIMD2<Int32>: Bool] = [:]
 
     init(of new: GatewayConfiguration, for edge: ClientEdge) {
@@ -42,6 +44,7 @@ struct SettingsReview {
         newDeadLetterRooms = new.deadLetterRooms.subtracting(former.deadLetterRooms)
     }
 
+    /// Counts the clients that the new settings would disconnect for good or take a room from, for a dry run.
     mutating func countLosses() -> Int {
         let sessions = edge.sessions.all { session in
             if let disconnect = disconnect(for: session) { return disconnect != .forceReconnect }
@@ -182,7 +185,8 @@ struct SettingsReview {
         let membership = session.memberships[row]
         let before = old.presence
         let now = namespaces[membership.namespace].presence
-        // Members that a room no longer needs stay until they leave, since Pusher's subscription counts use them too.
+        // If the reload turns presence off, the session is updated but stays a presence member until it leaves the
+        // room, because Pusher's subscription counts rely on the members too.
         if membership.room >= 0, before != now, before.hasMembers || now.hasMembers {
             session.presenceChanged(in: membership)
         }
@@ -202,7 +206,8 @@ struct SettingsReview {
             // An SDK renews such a subscription only by reconnecting.
             close(session, .insufficientState)
         } else if membership.isServerSide {
-            // The server gives nobody a room that a hook guards.
+            // The subscription needs the subscribe hook's approval. The node asks no hook for server-side
+            // subscriptions, so this one ends instead of being renewed.
             _ = session.dialect?.dismiss(from: membership.name)
         } else if session is PlainSession {
             // Its protocol cannot ask for a new join.
