@@ -77,6 +77,15 @@ def crowd(report: Report) -> str:
     return table([{"figure": name, "value": value} for name, value in figures.items()], "figure", "value")
 
 
+def describe_miss(miss: str) -> str:
+    """Puts a missed latency objective, such as `ping_p95 0.092 > 0.03`, into words."""
+    found = re.fullmatch(r"(\w+)_p95 ([\d.]+) > ([\d.]+)", miss)
+    if not found:
+        return miss
+    measured, limit = (number(1000 * float(seconds)) for seconds in found.groups()[1:])
+    return f"the p95 of {found[1]} latency was {measured} ms, above the objective of {limit} ms"
+
+
 def ramp(report: Report) -> str:
     """The highest good step, the one that broke an objective, and the peaks."""
     lines = [line for line in measurements(report, "messages") if line["target"] != "afterwards"]
@@ -92,9 +101,9 @@ def ramp(report: Report) -> str:
     ]
     columns = "step=phase", "connections", "publishes=publishes/s", "p95=p95, ms", "MiB=all nodes, MiB"
     findings = {row["finding"]: row["remarks"] for row in detail(report, "Operating limit")}
-    missed = findings.get("first missed", "none")
+    missed = "; ".join(map(describe_miss, findings.get("first missed", "none").split(", ")))
     bottleneck = findings.get("bottleneck", "not reached").split(":")[0]
-    note = f"First objective missed, with times in seconds: `{missed}`. Bottleneck: {bottleneck}."
+    note = f"First objective missed: {missed}. Bottleneck: {bottleneck}."
     return f"{table(rows, *columns, 'met=within objectives')}\n\n{note}"
 
 
