@@ -163,9 +163,9 @@ package final class ClientEdge {
     }
 
     /// The number of clients that `new` would disconnect for good, or take a room from.
-    package func countLosses(under new: GatewayConfiguration) -> Int {
+    package func countClientsLosingAccess(under new: GatewayConfiguration) -> Int {
         var review = SettingsReview(of: new, for: self)
-        return review.countLosses()
+        return review.countClientsLosingAccess()
     }
 
     // MARK: Connections

@@ -19,9 +19,9 @@ final class FoldedReads {
     /// The owner owns this. Reads and jobs keep the owner's replica alive.
     private unowned let owner: RoomOwner
     private let context: ShardContext
-    private var forReplay: [Waiting] = []
+    private var awaitingReplay: [Waiting] = []
     private var nextReview = Instant.zero
-    private var forLog: Deque<Waiting> = []
+    private var awaitingLog: Deque<Waiting> = []
     private var loads = 0
 
     init(_ owner: RoomOwner) {
@@ -29,11 +29,11 @@ final class FoldedReads {
         context = owner.context
     }
 
-    var isWaiting: Bool { !forReplay.isEmpty }
+    var isWaiting: Bool { !awaitingReplay.isEmpty }
 
     func dropAll() {
-        forReplay = []
-        forLog = []
+        awaitingReplay = []
+        awaitingLog = []
     }
 
     private func isIncomplete(_ room: RoomName) -> Bool {
@@ -44,17 +44,17 @@ final class FoldedReads {
     func answer(_ request: FetchRequest, with reply: FetchReply, at time: Timestamp, to node: NodeID) {
         let (room, settings) = (request.room, context.settings)
         let waiting = Waiting(request: request, node: node, deadline: context.now + settings.resendAfter)
-        let isFull = forReplay.count + forLog.count >= settings.pendingFetches
+        let isFull = awaitingReplay.count + awaitingLog.count >= settings.pendingFetches
         guard !isIncomplete(room) else {
             owner.folds.prefer(room)
-            return isFull ? context.send(request.reply(.busy), to: node) : forReplay.append(waiting)
+            return isFull ? context.send(request.reply(.busy), to: node) : awaitingReplay.append(waiting)
         }
         let (order, limit) = (request.foldOrder ?? .offsets, min(Int(request.limit), settings.historyLimit))
         let page = owner.withState {
             $0.readFolded(room, order, from: request.from, limit: limit, maxBytes: settings.fetchBytes, at: time)
         }
         guard loads < FoldedReads.loadsMax || page.wanted.isEmpty else {
-            return isFull ? context.send(request.reply(.busy), to: node) : forLog.append(waiting)
+            return isFull ? context.send(request.reply(.busy), to: node) : awaitingLog.append(waiting)
         }
         var reply = reply
         reply.head.first = page.first
@@ -66,10 +66,10 @@ final class FoldedReads {
     func advance() {
         guard isWaiting, context.now >= nextReview else { return }
         nextReview = context.now + .milliseconds(5)
-        for waiting in exchange(&forReplay, with: []) where context.now < waiting.deadline {
-            if isIncomplete(waiting.request.room) { forReplay.append(waiting) } else { restart(waiting) }
+        for waiting in exchange(&awaitingReplay, with: []) where context.now < waiting.deadline {
+            if isIncomplete(waiting.request.room) { awaitingReplay.append(waiting) } else { restart(waiting) }
         }
-        if let first = forReplay.first { owner.folds.prefer(first.request.room) }
+        if let first = awaitingReplay.first { owner.folds.prefer(first.request.room) }
     }
 
     private func restart(_ waiting: Waiting) {
@@ -87,7 +87,7 @@ final class FoldedReads {
         context.read(owner.replica, each: wanted, maxBytes: 512 << 10) {
             [self, term = owner.term, resetAt = owner.copy.resetAt] entries in
             loads -= 1
-            defer { while loads < FoldedReads.loadsMax, let next = forLog.popFirst() { restart(next) } }
+            defer { while loads < FoldedReads.loadsMax, let next = awaitingLog.popFirst() { restart(next) } }
             guard owner.isServing, owner.term == term, let entries else { return }
             let isOutdated = owner.withState {
                 $0.copy.resetAt != resetAt || $0.erasures.mayConcern(reply.room, after: reply.erasures)

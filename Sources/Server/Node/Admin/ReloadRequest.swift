@@ -39,7 +39,9 @@ struct ReloadRequest: Sendable {
         let gateway = GatewayConfiguration(running, setup, setup.quotas(under: running))
         var losses = 0
         for edge in backplane.edges {
-            losses += (try? await edge.shard.loop.submit { edge.gateway.edge.countLosses(under: gateway) }.get()) ?? 0
+            losses +=
+                (try? await edge.shard.loop.submit { edge.gateway.edge.countClientsLosingAccess(under: gateway) }.get())
+                ?? 0
         }
         let shared = SharedSettings(running)
         let current = backplane.agreement?.agreed?.namespaces ?? NamespaceTable(setup.live.running)

@@ -78,7 +78,7 @@ struct NodeMonitor: Sendable {
             isOutOfDescriptors: isOutOfDescriptors,
             uncleanRestarts: backplane.events.uncleanRestarts(),
             failedReloads: setup.live.failures.count,
-            turnedAway: await doorTroubles(judge.recent(at: MonotonicClock.now())).map(\.reason),
+            turnedAway: await refusalTroubles(judge.recent(at: MonotonicClock.now())).map(\.reason),
             stalledConsumers: consumers.findings.count,
             records: recordUsage,
             droppedTelemetry: droppedTelemetry(metrics)
@@ -111,8 +111,12 @@ struct NodeMonitor: Sendable {
 
     private func outboxSamples() async -> [OutboxSample] { await backplane.outboxes?.samples() ?? [] }
 
-    private func doorTroubles(_ recent: Outcomes) async -> [Door.Trouble] {
-        var door = Door(recent: recent, differences: backplane.agreement?.differingSettings ?? [], hasClients: false)
+    private func refusalTroubles(_ recent: Outcomes) async -> [RefusalJudge.Trouble] {
+        var door = RefusalJudge(
+            recent: recent,
+            differences: backplane.agreement?.differingSettings ?? [],
+            hasClients: false
+        )
         guard !door.troubles.isEmpty else { return [] }
         let others = backplane.control?.members.seen.filter { $0.state.isLive && $0.metadata.name != setup.own.id }
         door.connectionsElsewhere = others?.map { Int($0.metadata.connections) } ?? []
@@ -147,7 +151,7 @@ struct NodeMonitor: Sendable {
         var all = causes.descriptors(areExhausted: isOutOfDescriptors, limit: setup.descriptorLimit)
         all += causes.failures(recent, isFailing: judge.isFailing)
         all += causes.credentials(recent)
-        all += causes.door(await doorTroubles(recent), quotas: quotas())
+        all += causes.door(await refusalTroubles(recent), quotas: quotas())
         all += causes.hooks(recent)
         all += causes.outboxes(await outboxSamples())
         all += causes.consumers(consumers.findings)

@@ -7,7 +7,7 @@ package struct HealthMetrics {
     var isOutOfDescriptors: Bool
     var uncleanRestarts: Int
     var failedReloads: Int
-    var turnedAway: [Door.Reason]
+    var turnedAway: [RefusalJudge.Reason]
     var stalledConsumers: Int
     var records: RecordUsage
     /// The lines, spans and events that were meant for operators and got lost, by their kind.
@@ -18,7 +18,7 @@ package struct HealthMetrics {
         isOutOfDescriptors: Bool,
         uncleanRestarts: Int,
         failedReloads: Int,
-        turnedAway: [Door.Reason] = [],
+        turnedAway: [RefusalJudge.Reason] = [],
         stalledConsumers: Int = 0,
         records: RecordUsage = RecordUsage(),
         droppedTelemetry: [(String, UInt64)] = []
@@ -47,7 +47,7 @@ package struct HealthMetrics {
             },
             Metric("clients_turned_away", .gauge, "1 while the node refuses nearly all new clients.", by: "reason") {
                 node -> [(String, Int)] in
-                Door.Reason.allCases.map { ($0.rawValue, node.turnedAway.contains($0) ? 1 : 0) }
+                RefusalJudge.Reason.allCases.map { ($0.rawValue, node.turnedAway.contains($0) ? 1 : 0) }
             },
             Metric("consumers_stalled", .gauge, "Named consumers of rooms owned here that exceed slo.consumer_idle.") {
                 $0.stalledConsumers

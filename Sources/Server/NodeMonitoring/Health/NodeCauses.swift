@@ -74,7 +74,7 @@ package struct NodeCauses {
         }
     }
 
-    package func door(_ troubles: [Door.Trouble], quotas: QuotaReport = QuotaReport()) -> [Cause] {
+    package func door(_ troubles: [RefusalJudge.Trouble], quotas: QuotaReport = QuotaReport()) -> [Cause] {
         let rates: [String] = QuotaKey.Kind.allCases.filter(\.isRate).map(\.label)
         let full: [String] = quotas.quotas.filter { !rates.contains($0.kind) && $0.used >= $0.limit ?? .max }.map {
             "\($0.kind) of \($0.name)"

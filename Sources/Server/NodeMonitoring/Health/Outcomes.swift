@@ -19,8 +19,8 @@ package struct Outcomes: Equatable, Sendable {
         /// The credential does not match the node's secrets.
         case refused(Credential)
         /// For Redis clients, this includes the connections that are turned away.
-        case admitted(Door.Port)
-        case turnedAway(Door.Reason)
+        case admitted(RefusalJudge.Port)
+        case turnedAway(RefusalJudge.Reason)
         case hookCalled(Hook)
         case hookFailed(Hook)
         case hookMilliseconds(Hook)
@@ -44,7 +44,7 @@ package struct Outcomes: Equatable, Sendable {
         counts[.refused(.token)] = gateway.tokensWithWrongSignature
         counts[.admitted(.gateway)] = gateway.handshakes.count
         counts[.admitted(.redis)] = resp?.connectionsTotal
-        for reason in Door.Reason.allCases { counts[.turnedAway(reason)] = reason.count(gateway, resp) }
+        for reason in RefusalJudge.Reason.allCases { counts[.turnedAway(reason)] = reason.count(gateway, resp) }
         for (hook, metrics) in gateway.hooks {
             counts[.hookCalled(hook)] = metrics.calls
             counts[.hookFailed(hook)] = metrics.failures

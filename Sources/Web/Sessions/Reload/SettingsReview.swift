@@ -42,7 +42,7 @@ struct SettingsReview {
         newDeadLetterRooms = new.deadLetterRooms.subtracting(former.deadLetterRooms)
     }
 
-    mutating func countLosses() -> Int {
+    mutating func countClientsLosingAccess() -> Int {
         let sessions = edge.sessions.all { session in
             if let disconnect = disconnect(for: session) { return disconnect != .forceReconnect }
             return session.memberships.contains {

@@ -7,7 +7,7 @@ import Sessions
 /// Strangers can cause any number of refusals, and a node with long-lived clients sees few good handshakes. A high
 /// share of bad origins, credentials or handshakes therefore only counts with a second sign: this node's settings
 /// differ from those of the others, or the whole cluster has no clients.
-package struct Door {
+package struct RefusalJudge {
     enum Port: Sendable { case gateway, redis }
 
     package enum Reason: String, CaseIterable, Sendable {
@@ -80,7 +80,9 @@ package struct Door {
         self.connectionsElsewhere = connectionsElsewhere
     }
 
-    private var isClusterEmpty: Bool { !hasClients && connectionsElsewhere.allSatisfy { $0 <= Door.fewConnections } }
+    private var isClusterEmpty: Bool {
+        !hasClients && connectionsElsewhere.allSatisfy { $0 <= RefusalJudge.fewConnections }
+    }
 
     package var troubles: [Trouble] { Reason.allCases.compactMap(trouble) }
 
@@ -90,14 +92,14 @@ package struct Door {
             // These have causes of their own.
             refused -= min(refused, recent[.refused(.apiKey)] + recent[.refused(.token)] + recent[.turnedAway(.claims)])
         }
-        guard refused >= Door.fewRefusals else { return nil }
+        guard refused >= RefusalJudge.fewRefusals else { return nil }
         let attempts =
             switch reason {
             case .redisCredentials, .redisLimit: max(refused, recent[.admitted(.redis)])
             case .claims: refused + recent[.accepted(.token)]
             case .origin, .credentials, .limit, .proxy, .upgrade, .hook: refused + recent[.admitted(.gateway)]
             }
-        let threshold = reason == .limit || reason == .redisLimit ? Door.many : Door.nearlyAll
+        let threshold = reason == .limit || reason == .redisLimit ? RefusalJudge.many : RefusalJudge.nearlyAll
         let differing = reason.settings.filter(differences.contains)
         let needsSecondSign = reason == .upgrade || !reason.settings.isEmpty
         guard refused * 100 >= attempts * threshold, !needsSecondSign || !differing.isEmpty || isClusterEmpty

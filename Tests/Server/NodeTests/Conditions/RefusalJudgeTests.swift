@@ -8,13 +8,13 @@ import Testing
 @testable import Node
 @testable import NodeMonitoring
 
-@Suite struct DoorTests {
+@Suite struct RefusalJudgeTests {
     private func reasons(
         _ counts: [Outcomes.Kind: UInt64],
         differences: [String] = [],
         hasClients: Bool = true
-    ) -> [Door.Reason] {
-        Door(recent: Outcomes(counts), differences: differences, hasClients: hasClients).troubles.map(\.reason)
+    ) -> [RefusalJudge.Reason] {
+        RefusalJudge(recent: Outcomes(counts), differences: differences, hasClients: hasClients).troubles.map(\.reason)
     }
 
     @Test func `foreign origins only count if the node differs from the others, or nobody gets in`() {
@@ -23,7 +23,7 @@ import Testing
         #expect(reasons(refusals, differences: ["auth.token_issuer"]).isEmpty)
         #expect(reasons(refusals, differences: ["auth.origins"]) == [.origin])
         #expect(reasons(refusals, hasClients: false) == [.origin])
-        let idle = Door(recent: Outcomes(refusals), hasClients: false, connectionsElsewhere: [5, 6])
+        let idle = RefusalJudge(recent: Outcomes(refusals), hasClients: false, connectionsElsewhere: [5, 6])
         #expect(idle.troubles.isEmpty)
     }
 
