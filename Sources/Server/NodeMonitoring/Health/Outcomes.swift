@@ -20,8 +20,8 @@ package struct Outcomes: Equatable, Sendable {
         case refused(Credential)
         /// New connections. The gateway counts only completed handshakes. The Redis port counts every connection that
         /// it accepts, including those that it then turns away.
-        case admitted(Door.Port)
-        case turnedAway(Door.Reason)
+        case admitted(RefusalJudge.Port)
+        case turnedAway(RefusalJudge.Reason)
         case hookCalled(Hook)
         case hookFailed(Hook)
         case hookMilliseconds(Hook)
@@ -45,7 +45,7 @@ package struct Outcomes: Equatable, Sendable {
         counts[.refused(.token)] = gateway.tokensWithWrongSignature
         counts[.admitted(.gateway)] = gateway.handshakes.count
         counts[.admitted(.redis)] = resp?.connectionsTotal
-        for reason in Door.Reason.allCases { counts[.turnedAway(reason)] = reason.count(gateway, resp) }
+        for reason in RefusalJudge.Reason.allCases { counts[.turnedAway(reason)] = reason.count(gateway, resp) }
         for (hook, metrics) in gateway.hooks {
             counts[.hookCalled(hook)] = metrics.calls
             counts[.hookFailed(hook)] = metrics.failures

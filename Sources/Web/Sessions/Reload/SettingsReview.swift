@@ -45,7 +45,7 @@ struct SettingsReview {
     }
 
     /// Counts the clients that the new settings would disconnect for good or take a room from, for a dry run.
-    mutating func countLosses() -> Int {
+    mutating func countClientsLosingAccess() -> Int {
         let sessions = edge.sessions.all { session in
             if let disconnect = disconnect(for: session) { return disconnect != .forceReconnect }
             return session.memberships.contains {
