@@ -2,7 +2,7 @@ import Primitives
 import Rooms
 
 /// What an outbox's reader knows about one partition, and which steps it may send there. `OutboxPartitions` does the
-/// sending.
+/// sending. A *step* is one API call in a row of the outbox's table.
 ///
 /// Steps need a claim, which fences other readers, and must come from a batch that was read after the claim was
 /// granted. A temporary refusal closes the lane for the rest of the batch, so that no step overtakes the refused one.
@@ -14,12 +14,14 @@ struct OutboxLane {
         case held(firstBatch: UInt64)
     }
 
-    /// The receipts that the partition may have. It can forget them once their rows have left the table.
+    /// The rows for which the partition may hold *receipts*, the stored outcomes with which it answers repeated steps.
+    /// The partition can forget a receipt once its row has left the table.
     private enum Receipts {
         case forgotten
         case upTo(id: Int64)
 
-        /// A former reader may have left receipts of any row. Only the floor of an empty table, `.max`, is higher.
+        /// A former reader may have left receipts of any row, so they are forgotten only when the table is empty. The
+        /// *floor*, the table's lowest id, is then `.max`.
         static let unknown = Receipts.upTo(id: .max - 1)
     }
 
@@ -30,7 +32,7 @@ struct OutboxLane {
         case awaiting(LogIndex)
     }
 
-    /// The random number of the latest claim, whether it is held or not. Every stamp carries it.
+    /// The random number of the latest claim, held or not. Each command to the partition has it in its `OutboxStamp`.
     private(set) var claimID: UInt64 = 0
     /// Why steps wait while the lane is closed.
     private(set) var delay = OutboxDelay.routine
@@ -41,8 +43,8 @@ struct OutboxLane {
     /// The most steps of one batch. A timeout lowers it to one, and each other answer raises it by one. Steps that have
     /// timed out are still queued, so repeating all of them would keep a slow partition overloaded forever.
     private var stepLimit = UInt64(UInt32.max)
-    /// The batch after one that has met full disks. It sends only removals, which would otherwise never get past the
-    /// first refusal.
+    /// The batch that follows a refusal for a full disk. It sends only steps that free space, which would otherwise
+    /// wait forever behind the refused step.
     private var removalBatch: UInt64?
     private var receipts = Receipts.unknown
     private var standby = StandbyWait.copied

@@ -79,6 +79,7 @@ package final class ConfigurationReload: Sendable {
         }
     }
 
+    /// - Parameter obstacle: why the file's namespaces, webhooks and other application settings were not applied.
     private static func explain(_ obstacle: String) -> String {
         "the application's settings need a restart: \(obstacle)"
     }

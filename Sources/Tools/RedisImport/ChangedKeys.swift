@@ -1,7 +1,7 @@
 import DequeModule
 
-/// The names of the keys that an export has yet to copy, in the order of their first change. A name stands for its keys
-/// in all databases, because invalidations do not say which one has changed.
+/// The names of the keys that an export has yet to copy, in the order of their first change. Each name is copied in all
+/// databases, because the invalidation messages of `CLIENT TRACKING` do not name the database.
 ///
 /// A key that is slow to copy rests afterwards, so that constant changes of it leave time for the others.
 package struct ChangedKeys {

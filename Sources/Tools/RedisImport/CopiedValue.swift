@@ -3,10 +3,10 @@ import Primitives
 
 /// A digest of a key's value and expiry. It does not depend on the encoding, or on the order of members.
 struct CopiedValue {
-    /// Of all but the hash fields that expire.
+    /// The digest of the value, without the hash fields that have an expiry of their own.
     private var digest: UInt64 = 0
     private let deadline: Int64
-    /// Of those fields, by their deadlines.
+    /// For each deadline, the digest of the hash fields that expire then.
     private var expiring: [Int64: UInt64] = [:]
 
     /// - Parameter deadline: in milliseconds since 1970, or nil for none.

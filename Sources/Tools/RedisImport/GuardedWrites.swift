@@ -7,7 +7,8 @@ import RESP
 /// A script adds up the calls of all writing commands in `INFO commandstats`, and compares the sum with the one that it
 /// stored at its last run. Redis runs a script as a whole, so no write can come between the check and the commands.
 package struct GuardedWrites {
-    /// What the script accepts instead of its own last record.
+    /// The state that the target may be in for the script to write. `unchanged` is always accepted: the target has
+    /// neither restarted nor taken a write since the script stored its record.
     package enum Start: String, Sendable {
         case unchanged
         /// A server that has no record.
@@ -75,7 +76,7 @@ package struct GuardedWrites {
         [Array("EVAL".utf8), script] + ["0", start.rawValue, String(number)].map { Array($0.utf8) } + arguments
     }
 
-    /// Returns the server's run that has stored a record, and the number of the commands that it was stored with.
+    /// Returns the `run_id` that Redis had when the record was stored, and the `number` that was passed to `command`.
     package static func parse(record: String) -> (run: String, number: Int)? {
         let words = record.split(separator: " ")
         guard words.count == 3, let number = Int(words[2]) else { return nil }

@@ -4,8 +4,8 @@ import Raft
 
 /// Finds out whether this node knows what its cluster has agreed on, and tells all shards. It runs on shard 0.
 ///
-/// It decides at ticks only. The node has then passed the records of earlier turns on to its clients' edges, so the
-/// shards hear of a revocation before they hear that they may go on.
+/// It tells the shards only at ticks. By then, the Redis users and revocations (*records*) that earlier turns applied
+/// have been passed to the client edges. So a shard learns of a revocation before it may serve its clients again.
 final class ControlCatchUp {
     /// Asks all nodes for their revisions of the records. Those of a majority include every confirmed change.
     private struct Survey {
@@ -60,7 +60,8 @@ final class ControlCatchUp {
         if case .append(let request) = message.body { leaderCommit = request.commit }
     }
 
-    /// A member's own log is enough. Any other node needs the leader's, and a new standby the primary's records too.
+    /// A node with the cluster's state on disk only has to apply its own control log. Any other node must catch up with
+    /// the control leader. A new standby must also have received its primary's records.
     private func hasLearnedCluster(_ replica: Replica) -> Bool {
         guard context.control.isFounded, context.control.region?.awaitsFirstRecords != true else { return false }
         if context.settings.isEstablished {
@@ -78,7 +79,8 @@ final class ControlCatchUp {
 
     // MARK: After an absence
 
-    /// A shard has been away, and holds back what it has for clients.
+    /// Called when a shard finds that the node was paused, cut off or down, and may have missed a revocation. The
+    /// shard's `AbsenceHold` holds back its clients' messages until the records are current.
     func beginSurvey() {
         let survey = Survey(token: context.random.next(), begunAt: context.now)
         self.survey = survey

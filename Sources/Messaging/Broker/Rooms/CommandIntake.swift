@@ -5,14 +5,15 @@ import Rooms
 
 /// Writes the commands of relays into an owner's next entries, in each relay's order.
 ///
-/// Replicas decide a change from memory. A change to a spilled message therefore waits until its body has been read
-/// from the log, and takes that body with it. The later commands of its relay wait behind it.
+/// Replicas apply a *change* (an edit of an earlier message) without reading the disk. If that message is *spilled*, so
+/// that its body is only in the log, the change waits until the owner has read the body, and the new entry carries
+/// both. The later commands of the same relay wait behind the change.
 final class CommandIntake {
     private struct Waiting {
         let message: PublishStream
         /// Its first command that has not been gathered.
         var next = 0
-        /// From then on, it does not wait for a replay, which can take long.
+        /// When its changes stop waiting for a `FoldReplay` of their room's history, which can take long.
         let deadline: Instant
         var whenGathered: (() -> Void)?
     }
@@ -30,7 +31,7 @@ final class CommandIntake {
     /// How many waiting commands are searched for bodies that can be read together.
     private static let lookAhead = 256
 
-    /// The owner owns this. Reads keep the owner's replica alive.
+    /// Unowned, because the `RoomOwner` holds this object. A pending log read keeps the owner's replica alive.
     private unowned let owner: RoomOwner
     private let context: ShardContext
     /// One queue for each relay that waits. None is empty.
@@ -57,7 +58,8 @@ final class CommandIntake {
         }
         let waiting = Waiting(message: message, deadline: context.now + CommandIntake.replayWait)
         if let row = queues.firstIndex(where: { $0[0].message.relay == message.relay }) {
-            // A new attempt repeats all that is unanswered, so a queue holds about one window of its relay.
+            // A relay's new attempt resends all its unanswered commands. Dropping the older attempts keeps the queue at
+            // about as many commands as the relay may have in flight.
             while queues[row].count > 1, let last = queues[row].last, last.message.attempt < message.attempt,
                 last.whenGathered == nil
             {
@@ -115,6 +117,7 @@ final class CommandIntake {
                 guard case .gather(let loaded) = step(for: target, until: waiting.deadline) else { return false }
                 if let loaded = loaded?.fitting(beside: message.commands[end]) {
                     gather(waiting.next..<end, of: message)
+                    // `folds` manages the *folded* messages, those with their changes applied.
                     owner.folds.write(.load(target), bytes: loaded.body.count + message.commands[end].count) {
                         [end] batch in
                         batch.load(loaded)
@@ -137,7 +140,7 @@ final class CommandIntake {
             owner.folds.prefer(target.room)
             return context.now < deadline ? .wait : .gather(with: nil)
         case .body(let place, let version):
-            // If the earlier change succeeds, this one needs no body.
+            // An earlier change in flight already carries the body. If it succeeds, the message is back in memory.
             guard !owner.folds.writes.isLoading(target) else { return .wait }
             guard let body = bodies[place] else { return .read(place) }
             return .gather(with: body.map { LoadedMessage(target, version: version, body: $0) })
@@ -172,7 +175,7 @@ final class CommandIntake {
                 found.updateValue(data[place.entry].flatMap { try? place.body(in: $0) }, forKey: place)
             }
             let rest = places.filter { $0.entry > last }
-            // The first place is that of a command that holds up others.
+            // A read can stop at its size limit. Go on until it covers `places[0]`, whose command blocks its queue.
             guard found[places[0]] != nil else { return read(rest, found: found) }
             bodies = found
             isReading = false

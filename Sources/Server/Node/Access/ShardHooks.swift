@@ -10,7 +10,7 @@ import Sessions
 /// The backends that the configuration names, for one client edge. Made on any thread, and then used on the shard's
 /// loop only.
 struct ShardHooks: @unchecked Sendable {
-    /// What the requests of all hooks depend on.
+    /// The settings that shape every hook's requests. If a reload changes them, all backends are created anew.
     private struct Form: Equatable {
         let fixedHeaders: [FixedHeader]
         let forwardedHeaders: [[String]]

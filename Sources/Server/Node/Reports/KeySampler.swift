@@ -9,7 +9,8 @@ import NodeMonitoring
 import Primitives
 import RESP
 
-/// Looks at some of the Redis keys when a condition holds that they may explain: queues that grow, and times to live.
+/// Samples the Redis keys for long lists and for typical TTLs, to help explain an active alert about Redis traffic or
+/// memory.
 final class KeySampler: Sendable {
     private typealias Command = (database: Int, words: [[UInt8]])
 

@@ -3,7 +3,7 @@ import Locks
 import Primitives
 import Rooms
 
-/// Finds the node's busiest room while a condition holds that this room may explain.
+/// Finds the node's busiest room, but only while an alert is active that a busy room could cause.
 package final class BusyRoomWatch: Sendable {
     package struct Finding: Sendable {
         let condition: String
@@ -11,6 +11,7 @@ package final class BusyRoomWatch: Sendable {
         /// In one second.
         let messages: Int
         let bytes: Int
+        /// The room's last measured message had no subscribers.
         var isUnheard = false
     }
 

@@ -5,7 +5,7 @@ import Primitives
 package struct GossipFaults: Sendable {
     /// A probe that only TCP has answered is forgotten after this time.
     private static let memory = Interval.seconds(30)
-    /// Fewer of them are a lost packet, or a slow moment.
+    /// UDP counts as blocked after this many probes that only TCP answered. Fewer may be packet loss or a brief delay.
     private static let fewFallbacks = 4
 
     /// The address that the node announces, if it was one of this machine's, and is not any more.
@@ -19,14 +19,14 @@ package struct GossipFaults: Sendable {
 
     var isUDPBlocked: Bool { fallbacks.count >= GossipFaults.fewFallbacks }
 
-    /// Takes the counters of SWIM. Datagrams that are only late are not blocked.
+    /// Takes SWIM's counts of answers over TCP and UDP. Any answer over UDP, even a late one, shows that UDP works.
     package mutating func note(streamAcks: UInt64, datagramAcks: UInt64, at now: Instant) {
         if exchange(&self.datagramAcks, with: datagramAcks) < datagramAcks { fallbacks = [] }
         fallbacks.removeAll { now - $0 > GossipFaults.memory }
         if exchange(&self.streamAcks, with: streamAcks) < streamAcks { fallbacks.append(now) }
     }
 
-    /// Behind NAT, the announced address is never a local one.
+    /// An address counts as lost only if it was local before, because behind NAT the announced address never is.
     package mutating func note(announced address: String, isLocal: Bool) {
         if isLocal { ownAddress = address }
         lostAddress = !isLocal && ownAddress == address ? address : nil

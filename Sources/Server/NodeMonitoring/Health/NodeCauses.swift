@@ -74,6 +74,7 @@ package struct NodeCauses {
         }
     }
 
+    /// Explains why the node refuses new clients.
     package func door(_ troubles: [RefusalJudge.Trouble], quotas: QuotaReport = QuotaReport()) -> [Cause] {
         let rates: [String] = QuotaKey.Kind.allCases.filter(\.isRate).map(\.label)
         let full: [String] = quotas.quotas.filter { !rates.contains($0.kind) && $0.used >= $0.limit ?? .max }.map {
@@ -257,7 +258,7 @@ package struct NodeCauses {
 
     // MARK: The cluster
 
-    /// A message crosses a link at least twice.
+    /// Reports links whose round trip exceeds half the latency `objective`. A message crosses a link at least twice.
     package func slowLinks(_ links: [LinkStatistics], objective: Interval) -> [Cause] {
         links.filter { $0.roundTrip * 2 > objective }.map { link in
             let text = "The link between \(node) and \(link.name) has a round trip of \(link.roundTrip.milliseconds) ms"
@@ -265,7 +266,8 @@ package struct NodeCauses {
         }
     }
 
-    /// Both ends of a bad link see the same. A node whose links are all bad blames itself, as the others do.
+    /// Reports broken and unstable links. Both ends of a bad link report it, and each names the other node. A node
+    /// whose links are all bad is the likely cause, so it names itself instead.
     ///
     /// - Parameter stopped: the nodes that have drained themselves and exited.
     package func links(_ links: [LinkStatistics], stopped: [String] = []) -> [Cause] {

@@ -13,9 +13,9 @@ struct TrafficMeasure: Sendable {
     let metrics: [String]
     /// Each value of this label is judged by itself.
     let label: String?
-    /// A fall from less than this says nothing. Nil if no fall does.
+    /// A fall is reported only if the usual level was at least this. Nil if falls are never reported.
     let fallsFrom: Double?
-    /// The same for a rise to less than this.
+    /// A rise is reported only if the new level is at least this. Nil if rises are never reported.
     let risesTo: Double?
     private(set) var isError = false
 
@@ -47,7 +47,7 @@ struct TrafficMeasure: Sendable {
     /// The kinds whose change the node's busiest room may explain.
     static let ofRooms = ["publishes", "deliveries", "client_bytes"]
 
-    /// False for the series that count no error, although their metric does.
+    /// Whether to judge this value of `label`. The close codes 1000 and 1001 are left out, because they are no errors.
     func includes(_ detail: String) -> Bool { label != "code" || !["1000", "1001"].contains(detail) }
 
     func text(_ detail: String) -> String {

@@ -44,7 +44,9 @@ final class FollowReport {
 
     func note(_ text: String) { if isJSON { Output.error("vencejo: \(text)") } else { terminal.line("-- \(text)") } }
 
-    /// - Parameter lag: in seconds.
+    /// - Parameters:
+    ///   - lag: in seconds.
+    ///   - isInPass: the export is still going through all keys, rather than only the changed ones.
     func show(waiting: Int, lag: Double, isInPass: Bool, isEqual: Bool) {
         let milliseconds = Int(lag * 1000)
         if isJSON {
