@@ -10,7 +10,7 @@ final class FoldKeeper {
         case idle
         /// A page of the history is being read.
         case reading
-        /// It goes on once its records are applied.
+        /// The replay continues once the spill records that it has written are applied.
         case paused(FoldReplay)
     }
 
@@ -23,10 +23,11 @@ final class FoldKeeper {
     private static let retryDelay = Interval.milliseconds(200)
 
     var writes = FoldWrites()
-    /// The owner owns this. Reads and jobs keep the owner's replica alive.
+    /// Safe as `unowned`: the `RoomOwner` holds this object, and pending reads and jobs keep its replica alive.
     private unowned let owner: RoomOwner
     private let context: ShardContext
     private let evicting = PacedTask(.timers)
+    /// True once this owner has gathered the command that switches the partition to the spill format.
     private var isAdopting = false
     private var nextEviction = Instant.zero
     private var replaying = Replaying.idle
@@ -39,7 +40,8 @@ final class FoldKeeper {
         context = owner.context
     }
 
-    /// True between the rise of the feature level and the entry from which the partition follows it.
+    /// True if the cluster's feature level allows spilling, but the partition has yet to apply the command that
+    /// switches it to the spill format.
     var awaitsFormat: Bool {
         context.featureLevel >= FeatureLevel.spilledFolds && owner.withState { $0.mayHaveChanges && !$0.canSpill }
     }
@@ -80,9 +82,11 @@ final class FoldKeeper {
         writes.add(subject, erasures: owner.withState { $0.erasures.count }, entries: owner.unproposedEntries)
     }
 
-    /// A record that is not small ends its entry, because a reader of one message has to read all of that.
+    /// Gathers a spill record. A record of `smallRecordBytes` or more closes its log entry, to keep the entry short:
+    /// reading one spilled message means reading its whole entry.
     ///
-    /// - Parameter subject: nil for a sweep, which never overlaps with the start of a rewrite.
+    /// - Parameter subject: nil for a sweep's records. `writes` need not track those, because a rewrite for erasures
+    ///   never begins during a sweep.
     func write(_ record: SpillRecord, as subject: FoldWrites.Subject?) {
         if let subject {
             write(subject, bytes: record.bodyBytes) { $0.spill(record) }

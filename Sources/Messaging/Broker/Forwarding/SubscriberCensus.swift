@@ -5,7 +5,8 @@ import Rooms
 
 /// Tells the relays of all key partitions what this shard's hub has subscribers for. See `Subscribers`.
 ///
-/// It reports a few times a second, so a subscription neither waits for the keys nor, if it is brief, reaches them.
+/// It reports a few times a second, in the background. A subscribe therefore never waits for a key partition, and a
+/// subscription that ends between two reports causes no write there.
 final class SubscriberCensus {
     private static let interval = Interval.milliseconds(200)
 
@@ -71,7 +72,7 @@ final class SubscriberCensus {
 struct NodeSubscribers {
     private static let batchBytes = 1 << 20
 
-    /// The number of hubs for each.
+    /// For each channel or pattern, the number of hubs that have subscribers for it.
     private var hubs: [Subscribed: Int] = [:]
     /// Those that have come or gone since the last report.
     private var unreported: Set<Subscribed> = []

@@ -1,8 +1,8 @@
 import PeerProtocol
 import Primitives
 
-/// The runs of nodes that an owner serves. It decides for everything that clients leave in the partition whether it
-/// still has a client: blocked commands, subscriptions, and the rows of connections.
+/// The runs of nodes that an owner serves. Clients leave state in the partition: blocked commands, subscriptions, and
+/// the rows of connections. The owner asks the roll whether the run that such state came from has ended.
 ///
 /// Each ownership begins with an empty roll. A run joins it when its relay has registered with the owner. It ends when
 /// its node reports another run, or has had no link for the length of the lease. Runs from before a restore, a recovery
@@ -87,7 +87,8 @@ struct RollCall {
         return peer.lastHeard == .zero || context.now - peer.lastHeard > lease
     }
 
-    /// Whether the roll has every run that may still have clients. A missing member may return with all of its own.
+    /// Whether the roll has every run that may still have clients. That takes a row for every member, because a member
+    /// that is unreachable may return with all its clients still connected.
     var isExhaustive: Bool {
         !context.control.members.isEmpty && context.control.members.allSatisfy { hasRow(for: $0.id) }
     }

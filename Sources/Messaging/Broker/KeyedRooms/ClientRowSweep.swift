@@ -19,7 +19,8 @@ struct ClientRowSweep {
     var isRunning: Bool { rooms?.isEmpty == false }
     var isDone: Bool { rooms?.isEmpty == true }
 
-    /// Returns the next removals. One has no effect if its row is set again first.
+    /// Returns the next commands that remove rows. A command has no effect if its row is set again before it is
+    /// applied.
     mutating func next(_ state: inout PartitionState, _ rollCall: RollCall, _ keyed: KeyedRooms) -> [PublishCommand] {
         guard state.applied >= start else { return [] }
         if rooms == nil { rooms = state.roomNames.filter(keyed.hasClientRows(in:)).sorted(by: RoomName.precedes) }

@@ -8,15 +8,17 @@ import Rooms
 /// The hold ends when the node has the cluster's newest records (`ControlCatchUp`). A node that cannot get them in time
 /// goes on with those that it has, as it does without a quorum.
 final class AbsenceHold {
-    /// Far more than the links deliver before the other nodes' answers.
+    /// The hold ends early at this size, to bound its memory. Far less arrives in the time that the other nodes
+    /// normally take to answer `ControlCatchUp`.
     private static let bytesMax = 256 << 20
 
     private unowned(unsafe) let context: ShardContext
-    /// A later turn means that the process was paused.
+    /// The deadline for the shard's next tick. If the clock passes it, the process was paused.
     private var awakeUntil: Instant
     /// After this time, the node has been out of touch with a majority for too long.
     private var inTouchUntil = Instant.zero
-    /// Until then, a member that has restarted waits for its first links, which begin a hold.
+    /// A restarted member defers its clients' input until this time, so that its first links can come up and begin a
+    /// hold. Zero for other nodes.
     private let linksDueAt: Instant
     /// Nil unless messages are held.
     private var heldSince: Instant?
@@ -70,8 +72,9 @@ final class AbsenceHold {
 
     private var isInTouch: Bool { context.control.isFounded && (heard + 1) * 2 > context.control.members.count }
 
-    /// Links return one at a time, and the first may already bring messages. A pause begins the hold again, because the
-    /// answers from before it are outdated.
+    /// Begins a hold if the node is back from an absence. One more link is enough for that, because the first link may
+    /// already bring messages. If the process was paused during a hold, the hold starts over, because the records may
+    /// have changed since the other nodes answered.
     private func beginIfBack() {
         let before = exchange(&heard, with: context.peers.count { $0.isUp && !$0.isSuspected })
         guard isBehind, context.control.members.count > 1,

@@ -3,12 +3,14 @@ import PeerProtocol
 import Primitives
 import Rooms
 
-/// Lets only the first start of a new consumer into the log. A later one would move the cursor forward, past messages
+/// A *start* is the `CursorUpdate` that creates a new consumer's cursor, at the position where it subscribes. The owner
+/// uses this type to let only the first start into the log. A later start would move the cursor forward, past messages
 /// that a session has been given but has not acknowledged.
 ///
-/// This must work at every feature level, so the messages are ones that older nodes accept. A relay sends a start twice
-/// in one message, and looks up a cursor with a limit but without a first offset. Only such a lookup is answered with
-/// `FetchReply.keepsFirstCursor`.
+/// This must work at every feature level, so two signals are encoded in messages that older nodes accept:
+/// - A relay marks an update as a start by sending it twice in one message.
+/// - A relay shows that it understands `FetchReply.keepsFirstCursor` by looking up a cursor with a limit of 1 and no
+///   first offset. The owner sets that flag only in the reply to such a lookup.
 struct CursorStarts {
     private struct Cursor: Hashable {
         let room: RoomName
@@ -18,8 +20,10 @@ struct CursorStarts {
 
     /// The cursors that will be created by commands which are not applied yet.
     private var creating: Set<Cursor> = []
-    /// The same, with the number of proposals after which each is in the log, or with its index there.
+    /// The cursors of `creating` whose entries are not proposed yet, each with the value that the counter `proposals`
+    /// will have once its entry is.
     private var unproposed: Deque<(cursor: Cursor, proposals: Int)> = []
+    /// The other cursors of `creating`, each with the log index of its entry.
     private var proposed: Deque<(cursor: Cursor, index: LogIndex)> = []
     private var proposals = 0
 

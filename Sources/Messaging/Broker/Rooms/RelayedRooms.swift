@@ -174,7 +174,8 @@ final class RelayedRooms {
     /// Takes messages from the owner.
     func receive(_ name: RoomName, _ epoch: UInt64, _ publications: [Publication]) {
         guard let room = rooms[name] else { return }
-        // Nodes do not learn at the same instant that a room's class has changed. So the message counts, not the class.
+        // Epoch 0 marks best-effort messages. `isStored` cannot decide that, because the owner may learn of a change of
+        // the room's class earlier or later than this node.
         guard epoch != 0 else { return forward(name, epoch: 0, publications) }
         guard room.state == .live else { return }
         // An empty list means that the owner shed messages because its link was saturated, or that the room's
@@ -208,8 +209,8 @@ final class RelayedRooms {
         if reply.status == .ok { registered(reply, room) } else { want(reply.room) }
     }
 
-    /// Takes the epoch from the reply to a read. If it is a new one, hubs wait for the room's reset, and there may be
-    /// no message that would cause it.
+    /// Registers the room again if the reply to a read shows another epoch. A hub that is catching up then waits for
+    /// the room's reset, which a quiet room would otherwise not get until its next message.
     func noteEpoch(_ epoch: UInt64, of name: RoomName) {
         if let room = rooms[name], room.state == .live, room.epoch != epoch { want(name) }
     }
@@ -220,7 +221,8 @@ final class RelayedRooms {
             HubMessage.FormerEpoch(epoch: $0.epoch, end: $0.offset)
         }
         if !room.isStored, room.epoch != 0, room.epoch != reply.head.epoch {
-            // Nobody has a position in such a room. If its new history has messages, all of them are delivered.
+            // Subscribers of a best-effort room have no position to reset. If the new epoch has stored messages,
+            // registering again from its first offset delivers them all.
             rooms[name]?.epoch = reply.head.epoch
             rooms[name]?.next = reply.head.first
             notify(.resumed(name, epoch: reply.head.epoch, next: reply.head.first), hubs: room.hubs)
@@ -249,8 +251,9 @@ final class RelayedRooms {
         answerWaiting(name)
     }
 
-    /// With two regions, rooms begin new epochs under their subscribers: at a forced promotion, and when the primary,
-    /// which does not know the standby's subscribers, deletes rooms.
+    /// Tells hubs that the room has a new epoch. With two regions, the notice also says where the old epoch ended,
+    /// because there an epoch can end while the room has subscribers: at a forced promotion, or when the primary, which
+    /// does not know the standby's subscribers, deletes the room.
     private func resetNotice(for room: Room, _ reply: FetchReply) -> HubMessage {
         guard context.control.region != nil else { return .roomReset(reply.room) }
         let position = Position(epoch: reply.head.epoch, offset: reply.lineage.end(of: room.epoch))

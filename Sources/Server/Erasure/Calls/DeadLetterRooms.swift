@@ -5,7 +5,8 @@ import Rooms
 
 /// The rooms that get dead letters, and those in which Pusher client events wait for a webhook.
 ///
-/// Copies from below feature level 6 have no `MessageOrigin`. This recognizes them by their room and their content.
+/// Erasure has to find the copies of messages in these rooms. A copy that was made below feature level 6 has no
+/// `MessageOrigin`, so this type recognizes it by its room and its content.
 package struct DeadLetterRooms: Sendable {
     private static let webhookPrefix = "$webhook:"
 
@@ -41,7 +42,7 @@ package struct DeadLetterRooms: Sendable {
     func letter(_ publication: Publication, in room: RoomName) -> ErasureAnswer.Letter? {
         let recognized = letterByContent(publication, in: room)
         guard let origin = MessageBody.origin(of: publication.body), origin.isOfCopy else { return recognized }
-        // Its content still counts, because it may be a copy of an older copy.
+        // Keep what was recognized by content: this may be a copy of an older copy that had no origin.
         var letter =
             recognized
             ?? ErasureAnswer.Letter(offset: publication.messageOffset, timestamp: publication.timestamp, outline: "{}")
@@ -91,14 +92,16 @@ extension ErasureAnswer.ClientEvent {
 extension ErasureAnswer.Letter {
     /// Nil unless it is a dead letter with something to erase.
     ///
-    /// - Parameter isInLetterRoom: if not, only the full form of a consumer's dead letter counts.
+    /// - Parameter isInLetterRoom: whether the room is known to get dead letters. In other rooms, a message counts only
+    ///   if it has no sender, and has the fields of a consumer's dead letter: `attempts`, `cause` and `pub`.
     init?(_ publication: Publication, isInLetterRoom: Bool) {
         guard let body = try? MessageBody(decoding: publication.body),
             let letter = try? JSONMembers(Array(body.payload)), letter.has("channel")
         else { return nil }
         let hasForm: Bool = ["attempts", "cause", "pub"].allSatisfy { (name: String) -> Bool in letter.has(name) }
         guard isInLetterRoom || hasForm && body.sender == nil else { return nil }
-        // A receiver has yet to learn of this removal, which may be the marker of an erasure.
+        // A dead letter of a removal without content has nothing to erase. It must stay, because its receiver has yet
+        // to learn of the removal, which may stand for an erased message.
         let copy: JSONMembers = letter.object("pub") ?? letter
         let isRemoval: Bool = copy.isTrue("removed") || copy.object("change")?.string("kind") == "remove"
         let hasContent: Bool = ["data", "b64data", "info"].contains { (name: String) -> Bool in copy.has(name) }

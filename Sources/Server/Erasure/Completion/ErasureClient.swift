@@ -10,7 +10,7 @@ package protocol ErasureTransport: Sendable {
 
     /// The members' names.
     var names: [String] { get }
-    /// A standalone node has no members, whichever names its file lists.
+    /// True in standalone mode. `names` may then include nodes of the configuration file that do not run.
     var isStandalone: Bool { get }
 
     /// Finds out again who the members are.
@@ -143,7 +143,7 @@ package struct ErasureClient: Sendable {
         }
     }
 
-    /// Returns the nodes that have not accepted theirs.
+    /// Sends each purge request to its node. Returns an obstacle for each node that has failed to accept one.
     func send(_ requests: [KeyPurgeWatch.Request]) async -> [ErasureObstacle] {
         let failures: [Report] = await askEach { transport, node in
             var report = Report(node: node)

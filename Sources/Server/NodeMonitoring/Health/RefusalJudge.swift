@@ -59,10 +59,12 @@ package struct RefusalJudge {
 
     private static let fewRefusals: UInt64 = 5
     private static let nearlyAll: UInt64 = 90
-    /// A limit may hit one tenant among many.
+    /// The percentage of refusals from which a limit counts as trouble. It is lower than `nearlyAll`, because a limit
+    /// may hit only one tenant among many.
     private static let many: UInt64 = 20
 
-    /// Gossip counts the HTTP connections of other nodes too, so a few say nothing.
+    /// Another node with at most this many connections counts as having no clients, because the number in gossip
+    /// includes plain HTTP connections.
     private static let fewConnections = 5
 
     let recent: Outcomes
@@ -89,7 +91,7 @@ package struct RefusalJudge {
     private func trouble(_ reason: Reason) -> Trouble? {
         var refused = recent[.turnedAway(reason)]
         if reason == .credentials {
-            // These have causes of their own.
+            // Leave out wrong API keys, tokens and claims, which are reported separately.
             refused -= min(refused, recent[.refused(.apiKey)] + recent[.refused(.token)] + recent[.turnedAway(.claims)])
         }
         guard refused >= RefusalJudge.fewRefusals else { return nil }

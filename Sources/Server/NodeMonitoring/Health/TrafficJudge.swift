@@ -36,7 +36,7 @@ package struct TrafficJudge: Sendable {
     /// Traffic is steady if it has stayed about level for this many minutes. A short job must not count as an outage
     /// when it ends.
     private static let steadyMinutes = 3
-    /// In seconds, like all times here.
+    /// How long samples are kept. In seconds, like all times here.
     private static let memory = 8 * 60
     /// After this time, a changed level is the usual one.
     private static let patience = 15 * 60
@@ -44,6 +44,7 @@ package struct TrafficJudge: Sendable {
     private static let reportedMax = 8
 
     private var samples: [(uptime: Int, values: Values)] = []
+    /// The last values of `partitions_owned` and `ownerships_won_total`. If one changes, the judge starts over.
     private var ownerships: [Double] = []
     private var open: [Series: Change] = [:]
 

@@ -3,8 +3,9 @@ import Primitives
 /// Where the content of a message comes from, so that erasure finds it without reading the payload. No reader sees
 /// it. Since feature level 6.
 ///
-/// A *copy* is a message that the cluster has made from another, such as a dead letter. It has sources. A message from
-/// a client has an origin only if it does not name its user in any other way.
+/// A *copy* is a message that the cluster has made from another, such as a dead letter. It has sources. A client's
+/// message normally has no origin, because its sender or its payload names the user. If a publish hook may have
+/// replaced that name, the message gets an origin with only the user.
 package struct MessageOrigin: Equatable, Sendable {
     package struct Source: Equatable, Sendable {
         /// The content was meant for the room, but is not stored there.
@@ -13,7 +14,8 @@ package struct MessageOrigin: Equatable, Sendable {
         package static let unknown = Position(epoch: 0, offset: .max)
 
         package let room: RoomName
-        /// That of the message, even if the content is from one of its changes. The epoch is 0 if it is not known.
+        /// The position of the original message, even if the copied content is from a later change to that message. The
+        /// epoch is 0 if it is not known.
         package let position: Position
         /// When the content was published. Nil if that is when the copy was made.
         var time: Timestamp?
@@ -35,7 +37,8 @@ package struct MessageOrigin: Equatable, Sendable {
 
     /// The origin for a copy of a publication. It includes that of the publication, which may be a copy itself.
     ///
-    /// Nil for a removal without content: it may be the marker of an erasure, which its receiver has yet to get.
+    /// Nil for a removal without content, so that erasure leaves its copy alone. The removal may stand for an erased
+    /// message (`Publication.marker`), and the copy's receiver still has to learn of it.
     ///
     /// - Parameter epoch: the room's current one.
     package init?(copying publication: Publication, of room: RoomName, epoch: UInt64) {
