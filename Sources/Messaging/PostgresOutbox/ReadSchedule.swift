@@ -3,7 +3,8 @@ import Primitives
 /// Decides when an outbox's reader reads its table next. Only one read is under way at a time.
 ///
 /// A read follows the last one at once while there is work, and after `PollPace`'s pause otherwise. A notification cuts
-/// that pause short. When rows cannot be read or carried out, the retries back off exponentially.
+/// that pause short. When the table cannot be read, or a row's API call must be repeated, the retries back off
+/// exponentially.
 struct ReadSchedule {
     private enum State: Equatable {
         case waiting(until: Instant, ifWoken: Instant)
@@ -14,7 +15,7 @@ struct ReadSchedule {
     private static let backoff = Backoff(first: .milliseconds(10), longest: .seconds(1))
     /// Bounds the counter. The back-off has reached its longest pause well before.
     private static let maxRetries = 16
-    /// The longest back-off once new rows are announced: they may be for other rooms than the row that is held back.
+    /// The longest back-off after a wake-up. A row that has to be retried must not delay new rows for other rooms.
     private static let wokenBackoff = Interval.milliseconds(50)
 
     private var state = State.waiting(until: .zero, ifWoken: .zero)

@@ -34,7 +34,8 @@ package struct RunningConfiguration: Sendable {
         where new.variableTargets[table] != target && Self.applicationTables.contains(where: table.hasPrefix) {
             return "the variables \(SettingVariables.name(table))_… would apply to another table: add new tables last"
         }
-        // Usually nothing else waits for a restart, and the file has been checked as it is.
+        // The new file is valid as a whole, but its application settings may be invalid beside older settings that stay
+        // until a restart. Validate that mix, unless it equals the file, as it usually does.
         let checked = wanted.adoptingSecrets(of: new)
         guard !checked.differences(from: new).isEmpty, case let problems = checked.problems, !problems.isEmpty else {
             return nil

@@ -3,7 +3,7 @@ import NodeKit
 import PeerProtocol
 import Primitives
 
-/// Decides what a node writes to have the cluster's records at its next start.
+/// Decides how a node saves the Redis users and revocations (`ClusterRecords`), so that it knows them after a restart.
 ///
 /// One file has all records. Rewriting it for each of many revocations would cost more and more, so from feature level
 /// 6, a second file has the changes since the first was written.
@@ -66,7 +66,8 @@ package struct RecordsFile {
             return (RecordsFile.changesName, writer.bytes)
         }
         records.encode(into: &writer)
-        // The former changes are overwritten next, because a cluster that has lost changes uses revisions again.
+        // The next write must replace the old changes file. A cluster that has lost changes reuses revision numbers, so
+        // that file could otherwise match the new base revision, and be applied at the next start.
         isSaved = !hasChangesFile
         base = (records.revision, writer.count)
         changed = [:]

@@ -1,8 +1,8 @@
 /// The revocations of up to a million users.
 ///
 /// Every version of the table is shared with other threads. It is therefore a hash tree of 128 pages with 128 leaves
-/// each, of which a change copies one page and one leaf. Pages and leaves know their digests and their first ends, so
-/// finding what differs or has ended costs no more than the result.
+/// each, of which a change copies one page and one leaf. Each page and leaf stores a digest of its rows, and the
+/// earliest time at which one of its revocations ends. A search for changed or ended rows can thus skip the rest.
 package struct RevocationTable: Equatable, Sendable {
     package typealias Row = (user: [UInt8], record: RevocationRecord)
     /// Without a record, the user is removed.
@@ -110,7 +110,7 @@ package struct RevocationTable: Equatable, Sendable {
 
     // MARK: Copying
 
-    /// The leaves in which a table differs from a copy of it, or the first of them.
+    /// The leaves in which a table differs from a copy of it. Some are left out if they exceed the size limit.
     package struct Patch: Equatable, Sendable {
         /// That of the whole table.
         fileprivate var digest: UInt64

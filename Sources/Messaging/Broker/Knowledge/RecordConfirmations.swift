@@ -18,7 +18,8 @@ final class RecordConfirmations {
         let done: (RecordSpread) -> Void
     }
 
-    /// A node that is silent for so long counts itself as having been away (`AbsenceHold`).
+    /// Waiting longer is needless: a node that has been out of touch for this long holds back its clients while it
+    /// fetches the newest records (`AbsenceHold`).
     private static let timeout = Interval.seconds(2)
     private static let askInterval = Interval.milliseconds(20)
 

@@ -6,7 +6,7 @@ import Rooms
 /// The owner's side of cursors: writes the positions of named consumers into the log, confirms to their relays
 /// (`CursorRelay`) that they are applied, and adds them to the replies to reads.
 final class CursorKeeper {
-    /// The owner owns this.
+    /// `RoomOwner` holds this keeper, and so outlives it.
     private unowned let owner: RoomOwner
     private let context: ShardContext
     private var failures = RecentFailures()
@@ -31,6 +31,7 @@ final class CursorKeeper {
     func receive(_ message: [CursorUpdate], from node: NodeID? = nil) {
         guard owner.acceptsWrites else { return }
         starts.noteApplied(owner.withState { $0.applied })
+        // A start is the first position of a new consumer. A second one could skip unacknowledged messages.
         let start = CursorStarts.start(in: message)
         if let start, hasCursor(for: start) || starts.isCreating(start) { return }
         let updates = start.map { [$0] } ?? message
@@ -87,6 +88,7 @@ final class CursorKeeper {
             reply.cursor = max(cursor, recent.position.offset)
             reply.failures = max(reply.failures, recent.details.failures)
         }
+        // A cursor that belongs to no user is assigned to the first user who subscribes with it.
         if let claim = owner.state.claim(of: consumer, in: reply.room) { owner.gather { $0.cursors([claim]) } }
     }
 }

@@ -5,7 +5,7 @@ import Rooms
 /// Proposes the commands with which an owner's partition forgets things: those that remove expired messages, and those
 /// that delete empty rooms. Both kinds of work run in steps, within the shard's budget.
 final class RoomCleaner {
-    /// The owner owns this. A step that waits in the budget keeps the owner alive.
+    /// `RoomOwner` holds this cleaner, and a step that waits for the work budget holds the `RoomOwner`.
     private unowned let owner: RoomOwner
     private let context: ShardContext
     private var deletions = RoomDeletions()
@@ -31,7 +31,8 @@ final class RoomCleaner {
 
     func expireIfDue() { if needsExpiry { expiring.request(for: owner, step: expire) } }
 
-    /// An idle partition writes no entries, and a crowded one does not wait for the interval.
+    /// Whether to propose an expiry. That needs something to be due, so that an idle partition writes no entries. It is
+    /// checked once per housekeeping interval, or once per Raft tick in a partition near its limit of rooms.
     private var needsExpiry: Bool {
         let since = now - owner.lastHousekeeping
         if since >= context.settings.housekeeping {
@@ -55,7 +56,8 @@ final class RoomCleaner {
 
     // MARK: Deleting rooms
 
-    /// Nodes with subscribers may not be registered, so no room is deleted until they have had time to register.
+    /// Call it after a change of owner or a lost link, when the owner may not know all rooms that have subscribers. No
+    /// room is deleted until the nodes have had time to register their rooms again.
     func interestWasLost() { deletions.interestWasLost(at: now) }
 
     func ownershipEnded() { deletions.ownershipEnded() }
@@ -63,7 +65,7 @@ final class RoomCleaner {
     /// A command that deletes rooms was applied.
     func roomsWereDeleted() { deletions.ended() }
 
-    /// Returns false if the answer must wait, because the room may be about to be deleted.
+    /// Whether a node may register its subscribers' room. False while the room may be about to be deleted.
     func mayRegister(_ room: RoomName) -> Bool { deletions.mayRegister(room, owner.state, owner.audience) }
 
     /// - Parameter isPressing: the partition is near its limit of rooms.

@@ -3,8 +3,8 @@ import Hubs
 import Primitives
 import Rooms
 
-/// Searches all partitions for what an erasure cannot name, and erases it: a user's messages, and the copies that the
-/// cluster has made of erased messages.
+/// Finds and erases the messages whose rooms and offsets an erasure request does not give: a user's messages, and the
+/// copies that the cluster has made of erased messages. It searches all partitions.
 package struct ErasureSweep {
     /// Keeps a request short enough to be forwarded.
     private static let offsetsPerRequest = 64
@@ -37,8 +37,9 @@ package struct ErasureSweep {
             return finding.offsets
         }
         previewed = records
-        // A message may have expired between the rewrite for the user's erasure and the search. Another rewrite
-        // removes it. Partitions with findings get one anyway.
+        // The search misses a message that has expired since the log was rewritten for the user's erasure, although its
+        // bytes are still in the log. Another rewrite removes them. Erasing offset 0, which no message has, causes that
+        // rewrite in the partitions where the search has erased nothing.
         let map = PartitionMap(partitions: partitions)
         for partition in 0..<partitions where !isDryRun && !found.erasedIn.contains(partition) {
             let room = map.someRoom(in: PartitionID(UInt32(partition)), prefix: "searched-\(client.time)-")
@@ -50,7 +51,8 @@ package struct ErasureSweep {
     /// Erases the dead letters of `record`, and of all erasures that the partitions remember.
     package mutating func eraseLetters(with record: ErasureRecord?, _ client: inout ErasureClient) async throws {
         var rewritten: Set<Int> = []
-        // Erasing dead letters changes the ledgers, which the marks refer to.
+        // Erasing dead letters adds records to the ledgers, and `ErasedLetters.mark` depends on those records. So if
+        // the first round erases anything, a second round reads the ledgers again before the marks are written.
         for isLast in [isDryRun, true] {
             let ledgers = try await client.ledgers(partitions: partitions)
             let erased = ErasedLetters(ledgers, subject: record, found: previewed)
@@ -75,7 +77,7 @@ package struct ErasureSweep {
         var count = 0
         /// The partitions in which something was picked.
         var erasedIn: Set<Int> = []
-        /// The partitions that get or have copies.
+        /// The partitions that have, or have had, a room for copies such as dead letters.
         var withLetters: Set<Int> = []
     }
 
@@ -108,7 +110,8 @@ package struct ErasureSweep {
                 nextProgress = MonotonicClock.now() + .seconds(2)
                 progress(partition, all.count)
             }
-            // An earlier erasure would have the log rewritten under the search.
+            // Erase only after the partition's last page, because an erasure rewrites the log that the search is
+            // reading.
             for (room, offsets) in found where !isDryRun {
                 try await erase(offsets.sorted(), in: room, of: partition, &client)
             }
@@ -126,8 +129,9 @@ package struct ErasureSweep {
         let name = isPlain ? "&room=" + String(decoding: bytes, as: UTF8.self) : "&room_hex=" + room
         for start in stride(from: 0, to: offsets.count, by: ErasureSweep.offsetsPerRequest) {
             let list: [String] = offsets[start...].prefix(ErasureSweep.offsetsPerRequest).map { String($0) }
-            // With a second offset, a room that has expired meanwhile is not an error. It stays in the record, where it
-            // tells `ErasedLetters` that nobody has asked for this one message.
+            // The first offset is repeated so that the request always has several. A request for a single offset fails
+            // if the room has expired meanwhile, and `ErasedLetters` would take its record for a user's request rather
+            // than for the result of a search.
             let query = "\(name)&offsets=\(list.joined(separator: ",")),\(list[0])"
             _ = try await client.ask("erase", query, of: partition)
         }

@@ -8,7 +8,8 @@ import NodeLimits
 import NodeSettings
 import Sessions
 
-/// Gives the client edges their backends, and then the settings of each reload.
+/// Installs the HTTP clients for backend hooks in each shard's `ClientEdge`, and gives the edges the settings of each
+/// reload.
 final class EdgeSettings: Sendable {
     private let setup: NodeSetup
     private let shards: [GatewayShard]

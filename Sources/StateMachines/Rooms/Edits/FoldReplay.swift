@@ -14,10 +14,10 @@ package struct FoldReplay: Sendable {
     package private(set) var next: UInt64 = 1
     private let epoch: UInt64
     private let erasures: UInt64
-    /// As the room will have it once all records so far are applied.
+    /// The offsets that remain to be folded once the room has applied all records that `consume` has returned.
     private var unfolded: Range<UInt64>
     private var pass = Pass.survey
-    /// By the offsets of changed messages.
+    /// The version of each changed message, by the message's offset. The first pass fills it.
     private var versions: [UInt64: UInt64] = [:]
     /// The messages that have further changes.
     private var open: [UInt64: FoldedMessage] = [:]
@@ -53,7 +53,7 @@ package struct FoldReplay: Sendable {
         var records: [SpillRecord] = []
         var (messages, bytes): ([FoldedMessage], Int) = ([], 0)
         for publication in wanted {
-            // The room has those messages that were changed after the unfolded offsets.
+            // Skip what the room already has, such as a message whose latest change lies beyond the unfolded offsets.
             guard let whole = fold(publication), whole.version >= unfolded.lowerBound,
                 !state.hasFolded(whole.offset, in: room)
             else { continue }

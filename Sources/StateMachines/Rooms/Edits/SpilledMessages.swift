@@ -3,7 +3,8 @@ import Primitives
 
 /// The folded messages of a room whose bodies are in the log. Since feature level 6.
 ///
-/// They are found by version. Only a changed message needs a way from its offset to that.
+/// Messages are looked up by version. An unchanged message's version is its offset, so only changed messages need an
+/// index from offset to version.
 struct SpilledMessages: Sendable {
     private struct Changed: Sendable {
         let offset: UInt64
@@ -56,7 +57,8 @@ struct SpilledMessages: Sendable {
         return message(version: version).flatMap { $0.offset == offset ? $0 : nil }
     }
 
-    /// The highest version whose time is below `horizon`. Its message may have changed since.
+    /// The highest version whose time is before `horizon`. It may be the base version of a block whose first message
+    /// has since been changed or removed.
     func lastVersion(before horizon: Timestamp) -> UInt64? {
         let after = blocks.firstSorted { $0.base.time >= horizon }
         guard after > 0 else { return nil }
@@ -102,7 +104,7 @@ struct SpilledMessages: Sendable {
         }
     }
 
-    /// - Parameter message: as it is here.
+    /// - Parameter message: the stored message, as a lookup has returned it.
     mutating func remove(_ message: FoldedMessage) {
         guard let row = block(of: message.version) else { preconditionFailure("the message is here") }
         change(block: row) { $0.remove(message.version) }
@@ -122,9 +124,9 @@ struct SpilledMessages: Sendable {
         change(block: row) { $0.update(message) }
     }
 
-    /// Returns the messages whose bodies are still read from a record.
+    /// Returns those messages of a `SpillRecord` whose bodies are still read from that record.
     ///
-    /// - Parameter listed: the record's messages.
+    /// - Parameter listed: all messages of the record.
     func current(among listed: [FoldedMessage]) -> [FoldedMessage] {
         guard let last = listed.last, let row = block(of: last.version) else { return [] }
         var places: Set<SpillPlace> = []
@@ -136,7 +138,7 @@ struct SpilledMessages: Sendable {
         return current
     }
 
-    /// Has a block read its bodies from `entry`, unless that lacks one of them.
+    /// Points a block at the copies of its bodies in the log entry `entry`. Does nothing if a body has no copy there.
     mutating func relocate(_ copies: [FoldedMessage], to entry: LogIndex) {
         guard let last = copies.last, let row = block(of: last.version) else { return }
         var messages = blocks[row].messages
@@ -171,7 +173,8 @@ struct SpilledMessages: Sendable {
         }
     }
 
-    /// Returns all messages from `from` on, in one or more sequences that each have the order.
+    /// Returns all messages from `from` on, split over iterators that are each sorted by `order`. The caller merges
+    /// them.
     func messages(in order: FoldOrder, from: UInt64) -> [AnyIterator<FoldedMessage>] {
         guard count > 0 else { return [] }
         guard order != .versions else { return [byVersion(from: from, isReversed: false) { _ in true }] }

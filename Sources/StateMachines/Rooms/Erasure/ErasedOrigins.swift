@@ -3,8 +3,9 @@ import Primitives
 /// Tells from the records of erasures which copies have to be erased too.
 package struct ErasedOrigins: Sendable {
     private struct Room {
-        /// By offset: the epochs in which that offset was erased. These need no time, because a position is never used
-        /// again. A delivery that is under way can thus become a dead letter after the erasure, and still be found.
+        /// By offset: the epochs in which that offset was erased. A position is never reused, so its copies match
+        /// whenever they were made. That includes a dead letter from a delivery that was still under way during the
+        /// erasure.
         var epochs: [UInt64: Set<UInt64>] = [:]
         /// The time of the last erasure of some messages, and of the last erasure of all.
         var someBefore: Timestamp = 0

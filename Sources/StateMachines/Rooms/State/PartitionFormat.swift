@@ -7,11 +7,13 @@ package enum PartitionFormat {
     package static let deletion: UInt8 = 3
     /// From this format on, the positions of consumers belong to users.
     static let user: UInt8 = 4
-    /// From this format on, message ids outlive epochs, commands have authors, and cursors have details.
+    /// From this format on, a message keeps its id when its room starts a new epoch (`EpochLineage`), commands name
+    /// their user (`Author`), and cursors have `CursorDetails`.
     package static let identity: UInt8 = 5
     /// From this format on, rooms have a `StreamState`. A partition adopts it with its first `StreamCommand`.
     static let stream: UInt8 = 6
-    /// From this format on, the state has `ForwardedMessages`, and relays continue after a loss.
+    /// From this format on, the state has `ForwardedMessages`. It also accepts a relay's next command when earlier,
+    /// answered ones were lost with a majority of the disks.
     static let forward: UInt8 = 7
     /// From this format on, the state has `FoldedRooms`. A partition adopts it with its first editable namespace.
     static let edit: UInt8 = 8
@@ -21,13 +23,16 @@ package enum PartitionFormat {
     static let outbox: UInt8 = 10
     /// From this format on, that ledger has `OutboxCreation`s. A partition adopts it with the first of them.
     static let outboxCreation: UInt8 = 11
-    /// From this format on, folded messages know who changed them. A partition adopts it with the first such change.
+    /// From this format on, folded messages record whether the sender or a backend changed them. A partition adopts it
+    /// with the first change that names its editor.
     static let editor: UInt8 = 12
-    /// From this format on, the `ErasureLedger` knows the stages of erasures. The first rewrite for one adopts it.
+    /// From this format on, the `ErasureLedger` has the stages of erasures. A partition adopts it when it first
+    /// rewrites its log for an erasure, or records a stage.
     package static let finish: UInt8 = 13
     /// From this format on, folded messages can be spilled. The owner of a partition with editable rooms adopts it.
     package static let spill: UInt8 = 14
-    /// From this format on, the state has `roomsWithCopies`. A partition adopts it with its first copy.
+    /// From this format on, the state has `roomsWithCopies`. A partition adopts it when it first stores a copy of
+    /// another message, such as a dead letter.
     static let origin: UInt8 = 15
     package static let newest = origin
 

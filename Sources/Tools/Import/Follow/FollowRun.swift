@@ -14,7 +14,8 @@ final class FollowRun {
         case complete
     }
 
-    /// For how many seconds a server may be away. A target that was away for longer may have served applications.
+    /// For how many seconds a server may be unreachable. After a longer outage, applications may have begun to use the
+    /// target, so the export must not overwrite it.
     private static let timeout = 60.0
     /// With more changed keys, a pass is cheaper than remembering them.
     private static let changesMax = 1_000_000
@@ -71,7 +72,7 @@ final class FollowRun {
         // Asked after the changes were heard, so that their databases are known.
         let counts = try source.client.keyCounts()
         databases.formUnion(counts.keys)
-        // Even without keys, this checks for the writes of others.
+        // The write is sent even without keys, because it also checks that no other client has written to the target.
         var writes = GuardedWrites()
         let sizes = keys.isEmpty ? [:] : try source.read(keys, in: databases.sorted(), into: &writes)
         try target.write(writes)
@@ -108,7 +109,8 @@ final class FollowRun {
         return isEqual
     }
 
-    /// An import from a former target brings its record along.
+    /// Leaves the export's bookkeeping key (`GuardedWrites.record`) out of the source's key counts. The source has that
+    /// key if it was imported from the target of an earlier export.
     private func withoutRecord(_ counts: [Int: Int]) throws(FollowFailure) -> [Int: Int] {
         var counts = counts
         counts[0, default: 0] -= Int(try source.client.require("EXISTS", GuardedWrites.record).number ?? 0)
