@@ -55,7 +55,8 @@ struct LookAhead {
         return pass.rowsRead < LookAhead.rowLimit
     }
 
-    /// A batch has held nothing back.
+    /// Call it when a batch has held nothing back. No batch of a pass qualifies, because each inherits the held rooms
+    /// of the batch before it, and their `delay`.
     mutating func reset() {
         assert(!isPassing, "each batch of a pass inherits the delay of the one before")
         state = .idle

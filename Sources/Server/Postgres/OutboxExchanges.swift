@@ -11,6 +11,7 @@ package struct OutboxExchanges {
     private static let searchInterval = Interval.seconds(5)
 
     private let sql: OutboxSQL
+    /// Identifies this reader in its SQL statements, so that two readers of one table notice each other.
     private let reader = UInt64.random(in: .min ... .max)
     private var isolatesUntil = Instant.zero
     private var nextSearch = MonotonicClock.now() + OutboxExchanges.searchInterval
@@ -82,13 +83,14 @@ package struct OutboxExchanges {
             columns.sequenceOptions = UInt32(truncatingIfNeeded: OutboxSQL.hash(String(sequence[0])))
             columns.sequenceFile = UInt32(sequence[1]) ?? 0
         }
-        // Both lists begin with `created_at`: first its type, and then its revision.
+        // `facts[5]` lists the columns' types, and `facts[6]` their revisions. Both begin with `created_at`.
         let versions = facts[5...].flatMap { $0.split(separator: ",").prefix(1) }
         let ofType = UInt32(truncatingIfNeeded: OutboxSQL.hash(versions.prefix(1).joined()))
         let ofRevision = UInt32(truncatingIfNeeded: OutboxSQL.hash(versions.joined(separator: ",")))
         page.columns = columns
         for index in page.rows.indices {
-            // A GRANT changes the revision too. Whole seconds can be a time zone apart by chance, so they need more.
+            // A changed `ofTime` lets a row match an earlier one that is a time zone apart. Whole seconds can match by
+            // chance, so for them only a new type counts: a mere GRANT changes the revision too.
             let isWhole = page.rows[index].creation?.microseconds.isMultiple(of: 1_000_000) == true
             columns.ofTime = isWhole ? ofType : ofRevision
             page.rows[index].creation?.columns = columns

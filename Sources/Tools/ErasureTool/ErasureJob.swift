@@ -20,7 +20,8 @@ package struct ErasureJob {
         var dryRun = false
         var messages: UInt64 = 0
         var deadLetters = 0
-        /// Every node of the regions that count has confirmed that its rooms have no trace.
+        /// Every node has confirmed that the erased messages have left its files. This includes the nodes of the other
+        /// region, unless `ignoresOtherRegion` is set.
         var complete = false
         var waitingFor: [ErasureObstacle] = []
         var notChecked: [String] = []
@@ -38,7 +39,7 @@ package struct ErasureJob {
         Earlier backups keep their copies. restore --until cannot reach the time between the last backup and an erasure.
         """
 
-    /// Nil only completes earlier erasures.
+    /// What to erase. If nil, the job erases nothing new, and only completes earlier erasures.
     package var subject: Subject?
     package var isDryRun = false
     package var isJSON = false
@@ -100,7 +101,8 @@ package struct ErasureJob {
         return isDryRun || summary.complete
     }
 
-    /// The partitions of a node that is too old would seem to have no owner.
+    /// Throws if a node's version has no erasure. Without this check, the job would fail with the misleading error that
+    /// the node's partitions have no owner.
     static func expectSupport(in reports: [ErasureClient.Report]) throws {
         if let old = reports.first(where: { $0.isTooOld }) { throw ErasureFailure("\(old.node): \(old.reason)") }
     }
@@ -161,7 +163,8 @@ package struct ErasureJob {
         case .user(let user): query = "&user=" + AdminClient.escaped(user)
         }
         var epochs = ""
-        // This comes before the search, so that no scheduled message or dead letter is written behind it.
+        // The partitions record the erasure before the sweep searches them. Otherwise a scheduled message or a dead
+        // letter could be published to a place that the sweep has already passed.
         for partition in targets {
             var answer = try await client.ask("preview", query, of: partition)
             if case .message = subject { epochs = answer.epochs }

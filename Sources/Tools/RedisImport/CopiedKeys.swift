@@ -3,7 +3,8 @@ import Primitives
 
 /// Digests of what an export has written to its target.
 ///
-/// A restart of the target resets the statistics that show the writes of others. Its contents then have to.
+/// An export detects other clients' writes by the target's command statistics, which a restart resets. After a restart,
+/// it compares the target's keys with these digests instead.
 package struct CopiedKeys {
     package struct Change {
         fileprivate let name: UInt64
@@ -15,9 +16,9 @@ package struct CopiedKeys {
     private static let historyMax = 1_000_000
 
     private var values: [UInt64: CopiedValue] = [:]
-    /// What the latest changes have replaced, with the numbers of their writes.
+    /// An undo log for `rewind`: the value before each recent change, and the number of the change's batch of writes.
     private var history: Deque<(number: Int, former: Change)> = []
-    /// The number of the last writes whose history is incomplete.
+    /// The number of the newest batch of which some changes have been dropped from `history`.
     private var forgotten = 0
 
     package init() {}
@@ -30,7 +31,7 @@ package struct CopiedKeys {
         while history.count > CopiedKeys.historyMax { forgotten = history.removeFirst().number }
     }
 
-    /// Undoes the writes after this one. Returns false if they are not all known.
+    /// Undoes all batches after batch `number`. Returns false if `history` does not reach back that far.
     package mutating func rewind(to number: Int) -> Bool {
         guard number >= forgotten else { return false }
         while let last = history.last, last.number > number {

@@ -4,6 +4,7 @@ struct RevocationTotals: Equatable, Sendable {
     /// Of the users' names and the encoded records.
     var bytes = 0
     var digest: UInt64 = 0
+    /// The earliest time at which one of the revocations expires.
     var firstEnd = Timestamp.max
 
     mutating func add(_ other: RevocationTotals) {

@@ -35,7 +35,8 @@ final class OwnerHandover {
         deadline = context.now + Interval(nanoseconds: context.settings.degradedAfter.nanoseconds / 2)
     }
 
-    /// An entry that the owner proposed now could be applied by its successor, and reach no pattern subscriber.
+    /// Whether the owner must not propose entries. An entry proposed during the flush might be applied only by the
+    /// successor, and its messages would then reach no pattern subscriber.
     var stopsProposals: Bool { phase == .flushing }
 
     func beginRound() {

@@ -45,7 +45,7 @@ final class CursorRelay {
         nextDueAt = next.count >= 4096 ? context.now : nextDueAt ?? context.now + context.settings.cursorFlush
     }
 
-    /// Versions below feature level 3 know a consumer by its name only, without its user.
+    /// Returns the consumer's name in the form that all nodes understand: below feature level 3, without its user.
     func known(_ consumer: [UInt8]) -> [UInt8] {
         context.featureLevel < FeatureLevel.userCursors ? ConsumerName.withoutUser(consumer) : consumer
     }
@@ -87,7 +87,8 @@ final class CursorRelay {
         if current?.token == token { notify(current.take()?.waiters ?? []) }
     }
 
-    /// Nobody waits for a partition without a quorum. The acknowledgements stay until it has one.
+    /// Called when the partition is unavailable, so that the callers of `save` do not wait for a quorum. The
+    /// acknowledgements are kept, and sent once an owner is back.
     func releaseWaiters() {
         notify((current?.waiters ?? []) + exchange(&nextWaiters, with: []))
         current?.waiters = []

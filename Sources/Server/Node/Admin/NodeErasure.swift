@@ -15,7 +15,7 @@ struct NodeErasure: Sendable {
         calls = ErasureCalls(host, checkpoints: checkpoints)
     }
 
-    /// Runs until the task is cancelled.
+    /// Runs until the task is cancelled. Does nothing on the temporary node that `vencejo restore` starts on a backup.
     func finish(using dispatcher: AdminDispatcher) async {
         guard !host.showsBackup else { return }
         var finisher = ErasureFinisher(host, MeshTransport(host: host, dispatcher: dispatcher), host.node.setup.logger)
@@ -32,6 +32,7 @@ private struct MeshTransport: ErasureTransport {
     var names: [String] { Set(host.members + [host.own.id]).sorted() }
     var isStandalone: Bool { host.relay == nil }
 
+    /// There is nothing to refresh, because `names` always reads the current members.
     func renewed() -> MeshTransport { self }
 
     func send(_ path: String, isPost: Bool, to node: String, timeout: Interval) async throws(ErasureFailure) -> Response

@@ -1,18 +1,22 @@
 import Primitives
 
-/// The order of a folded read. Since feature level 5.
+/// The order of a *folded* read, which returns each message with its changes applied. Since feature level 5.
 package enum FoldOrder: UInt8, Sendable {
-    /// For subscriptions. A publication's offset is its message's version, so a reader that has got as far as some
-    /// offset has every message that has not changed since.
+    /// For subscriptions: by *version*, the offset of a message's latest change, or its own offset if it is unchanged.
+    /// Publications carry the version as their offset, so a subscriber that resumes from an offset gets exactly the
+    /// messages that were published or changed since.
     case versions
+    /// Oldest first, by the offset at which each message was published.
     case offsets
     /// Newest first, starting below the given offset.
     case reversed
 }
 
-/// The result of a folded read, as of one moment. The caller passes the `wanted` log entries until there are none.
+/// The result of a folded read, as of one moment. Some bodies may be *spilled*: in the log, and not in memory. To load
+/// them, the caller reads each log entry in `wanted`, and passes it to `consume`.
 package struct FoldedPage: Sendable {
-    /// No message is below this offset. In the order of versions, everything from here on is retained.
+    /// The lowest offset that a message of the room can have. With the order `.versions`, it is a version instead, and
+    /// every message with that version or a later one is still retained.
     package let first: UInt64
     private let order: FoldOrder
     private var messages: [FoldedMessage]
@@ -36,7 +40,7 @@ package struct FoldedPage: Sendable {
     /// The offset of the last message, which need not be loaded.
     package var lastOffset: UInt64? { messages.last?.offset }
 
-    /// For a caller that finds spilled messages in its own pass over the log.
+    /// Leaves out the messages whose bodies are in the log, for a caller that has already searched the log itself.
     package mutating func dropSpilled() { messages.removeAll { $0.place != nil } }
 
     /// Only once no entry is wanted.

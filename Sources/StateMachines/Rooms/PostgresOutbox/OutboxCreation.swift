@@ -7,7 +7,8 @@ package struct OutboxColumns: Equatable, Sendable {
     package var types: UInt64
     /// Changes with each `ALTER COLUMN`, even if a later one restores the type.
     package var revision: UInt64
-    /// The type and the revision of `created_at` alone.
+    /// A hash of the type and the revision of `created_at`, which shows whether a migration may have moved the row's
+    /// time. For a time in whole seconds, it covers only the type.
     package var ofTime: UInt32 = 0
     /// The options of the sequence that makes the IDs, such as its type, and its file. Both are 0 if there is none.
     package var sequenceOptions: UInt32 = 0
@@ -19,16 +20,18 @@ package struct OutboxColumns: Equatable, Sendable {
         self.revision = revision
     }
 
-    /// Whether IDs may be in use again. A restart or a restore gives the sequence a new file, as new options do.
+    /// Whether the sequence was restarted or restored, so that IDs may be in use again. PostgreSQL then gives it a new
+    /// file. A change of its options does that too, so a new file counts only if the options are the same.
     func hasRestartedIDs(since earlier: OutboxColumns) -> Bool {
         sequenceOptions == earlier.sequenceOptions && sequenceFile != earlier.sequenceFile
     }
 }
 
-/// When the row of a step was created. Since feature level 6.
+/// When an outbox row was created, and under which version of the table's columns. It accompanies each *step* of the
+/// row, such as the publish to one room of a broadcast. Since feature level 6.
 ///
-/// A receipt identifies a row by its bytes, which a migration changes. This recognizes the row afterwards, and still
-/// tells it from a new row that reuses its ID.
+/// Partitions recognize a repeated step by its `OutboxReceipt`, a digest of the row's bytes, but a migration changes
+/// those bytes. This type recognizes the row after a migration, and distinguishes it from a new row that reuses its ID.
 package struct OutboxCreation: Equatable, Sendable {
     private static let second: UInt64 = 1_000_000
     /// All time zones differ by multiples of this, and by at most 26 hours.
@@ -41,7 +44,7 @@ package struct OutboxCreation: Equatable, Sendable {
     /// Of the row's method and the value of its payload, however the column's type spells it. Nil for a payload that
     /// was not read in full, or is not valid JSON.
     package var fingerprint: UInt64?
-    /// The number of the step within its row. Step 0 reports the row as failed.
+    /// The number of the step within its row, from 1. Step 0 is the message that reports a failed row.
     package var step: UInt64 = 0
     /// The row was inserted after its reader had found the table empty, so no earlier reader has published it.
     package var isNew = false

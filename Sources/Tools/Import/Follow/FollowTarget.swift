@@ -9,12 +9,12 @@ final class FollowTarget {
     private var evictions = ""
     /// The code of the libraries that the export has put there. Nil until then.
     private var libraries: Set<[UInt8]>?
-    /// The number of the first writes after they were put there.
+    /// The number of the first batch that was sent after `libraries` were installed.
     private var librariesNumber = 0
     private var copied = CopiedKeys()
-    /// The number of the last writes that were sent.
+    /// The number of the last batch of writes that was sent. Batches are numbered from 1.
     private var sent = 0
-    /// The changes of the last writes, until the server confirms them.
+    /// The changes of the last batch, until the server confirms them.
     private var unconfirmed: [CopiedKeys.Change] = []
 
     /// - Parameter replaces: the server may have keys that no export has written.
@@ -140,7 +140,8 @@ final class FollowTarget {
         _ = try client.require([["FUNCTION", "RESTORE"].map { Array($0.utf8) } + [dump, Array("FLUSH".utf8)]])
         libraries = try readLibraries()
         librariesNumber = sent + 1
-        // Unlike a mere check, this stores a new record.
+        // Stores `librariesNumber` in the server's record, so that `reconnect` can tell whether a restart has kept the
+        // libraries. An empty batch is stored only if its start is not `.unchanged`.
         try write(GuardedWrites(), .restarted)
     }
 

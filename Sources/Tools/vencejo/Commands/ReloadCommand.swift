@@ -34,7 +34,7 @@ struct ReloadCommand: AsyncParsableCommand {
         let cluster = try await EveryNode(configuration).cluster
         var reports = await cluster.each { await ask($0.id, in: cluster) }
         if configuration.cluster.mode == .standalone {
-            // The file may list the nodes of a later cluster.
+            // A standalone node's file may already list the nodes of a planned cluster. Those are not failures.
             reports.removeAll { report in !cluster.endpoints.contains { $0.name == report.node } }
         }
         if json {

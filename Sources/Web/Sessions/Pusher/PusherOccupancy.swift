@@ -4,8 +4,9 @@ import JSON
 import Primitives
 import Rooms
 
-/// Turns the lifecycle room into the channel events of one Pusher app's webhook. It keeps the receiver right when the
-/// app's `room_prefix` changes, by a reload, a restart, or a failover to a node with another file.
+/// Turns the lifecycle room into the channel events of one Pusher app's webhook. When the app's `room_prefix` changes,
+/// it sends the events that correct the receiver's list of occupied channels. The prefix can change by a reload, a
+/// restart, or a failover to a node with another configuration file.
 ///
 /// The room's table has a row for each prefix whose channels the receiver may have heard of. A node writes the row of
 /// its own prefix before it sends anything, has the channels of the others vacated, and then removes their rows. A
@@ -14,7 +15,7 @@ package final class PusherOccupancy {
     private enum State {
         /// Another shard or node owns the room.
         case idle
-        /// Waits until the row of its prefix has a higher offset.
+        /// Has written the row of its own prefix, and waits until the table has that row at an offset above `beyond`.
         case adopting(beyond: UInt64, nextWrite: Instant)
         /// Until the change has been delivered.
         case changing(Change)
@@ -27,7 +28,8 @@ package final class PusherOccupancy {
         /// The last message to which the former prefixes apply. It carries `events`.
         let offset: UInt64
         let formerRows: [Row]
-        /// They lead from the rooms that were then occupied under the former prefixes to those under the new one.
+        /// Report the channels that were occupied at `offset`: as vacated under the former prefixes, and then as
+        /// occupied under the new one.
         let events: [PusherWebhookEvent]
     }
 
@@ -43,7 +45,7 @@ package final class PusherOccupancy {
     private let room: RoomName
     private let edge: ClientEdge
     private let table: () -> LifecycleTable?
-    /// The keys of the app's rows are this and a prefix.
+    /// The common start of the keys of the app's rows. Each key continues with a room prefix.
     private let keyStart: [UInt8]
     private var state = State.idle
 
@@ -59,7 +61,8 @@ package final class PusherOccupancy {
 
     package func configure(_ settings: inout RoomForwarder.Settings) {
         settings.rewrite = annotate
-        // Until its next tick, a former owner could acknowledge the message that carries its successor's change.
+        // A former owner forwards until its next tick, and could acknowledge the message to which its successor
+        // attaches the events of a prefix change. `table` is nil on a former owner, which stops it at once.
         settings.mayTake = { [table] offset in table()?.lastOffset ?? 0 >= offset }
     }
 
@@ -106,7 +109,7 @@ package final class PusherOccupancy {
         let ends = former.flatMap { row in
             rooms.reversed().compactMap { PusherWebhookEvent(room: $0, isOccupied: false, roomPrefix: row.prefix) }
         }
-        // Clients of other nodes may have used the new prefix earlier.
+        // Rooms under the new prefix may be occupied already, by clients of nodes that switched to it earlier.
         let beginnings = rooms.compactMap { PusherWebhookEvent(room: $0, isOccupied: true, roomPrefix: prefix) }
         return Change(offset: table.lastOffset, formerRows: former, events: ends + beginnings)
     }
@@ -156,7 +159,8 @@ package final class PusherOccupancy {
 
     // MARK: Events
 
-    /// Adds the app's events to a message of the room, where they also last in a dead letter. Nil if it has none.
+    /// Returns a lifecycle message with the app's events added as a JSON member, so that a dead letter of the message
+    /// keeps them. Nil if the message causes no events.
     private func annotate(_ message: ArraySlice<UInt8>, at offset: UInt64) -> ArraySlice<UInt8>? {
         var prefixes = [prefix]
         var ofChange = [PusherWebhookEvent]()
