@@ -6,7 +6,8 @@ package struct RunID: Hashable, Sendable {
 
     package init(_ bits: UInt64) { rawValue = UInt32(truncatingIfNeeded: bits) }
 
-    /// Returns the lower half of the UUID for a connection: this run, and a checksum that tells it from other UUIDs.
+    /// Returns the lower half of a connection's UUID, given its random halves. The result keeps the top byte of `low`,
+    /// followed by a checksum and this run's id. `init(ofClient:)` uses the checksum to reject other UUIDs.
     package func marking(high: UInt64, low: UInt64) -> UInt64 {
         // The version of the UUID will replace four bits of its upper half.
         let checksum = SplitMix64.mix(SplitMix64.mix(high & ~0xF000) ^ UInt64(rawValue)) >> 40

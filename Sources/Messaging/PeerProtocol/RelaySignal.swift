@@ -2,7 +2,8 @@ import Primitives
 
 /// Keeps a relay and an owner in step while the ownership begins or is handed over. Since feature level 6.
 package enum RelaySignal: Equatable, Sendable {
-    /// To the owner: everything that this run has to register with a new owner was sent before this signal.
+    /// To the owner: the relay has sent all its registrations, such as its subscriptions. Answers the owner's
+    /// `RollCall`, and names the run of the relay's node.
     case registered(RunID)
     /// To a relay: send no commands or messages until `resume`, and answer with `paused`.
     case pause(round: UInt64)

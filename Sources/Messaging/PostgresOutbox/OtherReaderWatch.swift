@@ -21,7 +21,8 @@ struct OtherReaderWatch {
     func hasOtherReader(at now: Instant) -> Bool { signs >= OtherReaderWatch.signsNeeded && isRemembered(at: now) }
 
     mutating func note(_ page: OutboxPage, at now: Instant) {
-        // Rows are also missed after a migration, and when their deletion is repeated.
+        // Rows that a deletion did not find suggest another reader, except after a migration, which changes their
+        // digests, or after a failed exchange, which may have deleted them already. In both cases `columns` differs.
         let isTaken = exchange(&columns, with: page.columns) == page.columns && page.hasMissedRows
         guard isTaken || page.hasOtherReader, signs == 0 || now - lastSign >= OtherReaderWatch.spacing else { return }
         signs = isRemembered(at: now) ? signs + 1 : 1

@@ -2,8 +2,9 @@ import Rooms
 
 /// How far a reader has got with the rows that may still be in the table.
 ///
-/// A migration of the table changes the digests of rows. The partitions recognize a migrated row only from feature
-/// level 6, so the reader recognizes it too, by its `OutboxCreation`, and does not repeat its decided steps.
+/// A migration of the table changes the digests that identify rows. Below feature level 6, partitions would take a
+/// migrated row for a new one. The reader therefore recognizes the row by its `OutboxCreation`, and does not repeat the
+/// steps whose outcome it already knows.
 struct RowsInProgress {
     private struct Entry {
         let key: OutboxRowKey
@@ -24,6 +25,7 @@ struct RowsInProgress {
         return progress
     }
 
+    /// Reopens the steps that have receipts, so that they are sent again. The receipts prevent a second effect.
     func repeatReceipts() { for entry in entries.values { entry.progress.repeatReceipts() } }
 
     /// Forgets the rows that are gone. A deletion names a row by its digest, so it misses one that has been migrated.
@@ -32,7 +34,8 @@ struct RowsInProgress {
             guard let known = entries[key.id], known.key == key else { continue }
             let old = known.creation?.columns
             let new = page.columns
-            // The columns are not compared as a whole, because their `ofTime` depends on the row.
+            // Forget the row only if no migration has happened since it was read. `ofTime` is left out of the
+            // comparison, because it is set for each row, and not for the page.
             if old?.table == new?.table, old?.types == new?.types, old?.revision == new?.revision {
                 entries[key.id] = nil
             }

@@ -2,7 +2,8 @@
 enum CommandTrouble {
     static let slowMicroseconds: UInt64 = 100_000
 
-    /// Libraries provoke the first ones on purpose. The others are counted as refusals.
+    /// Errors that are not reported. `NOAUTH` and `NOPERM` are counted separately, as refusals. Client libraries
+    /// provoke the others on purpose.
     private static let routineErrors: [[UInt8]] = [
         "NOSCRIPT", "MOVED", "ASK", "BUSYGROUP", "ERR unknown subcommand", "NOAUTH", "NOPERM",
     ].map { Array("-\($0) ".utf8) }

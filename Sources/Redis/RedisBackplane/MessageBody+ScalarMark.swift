@@ -1,7 +1,8 @@
 import JSON
 import Rooms
 
-// Other programs read what nodes write to Redis, so a message must not get tags there just to carry a `ScalarMark`.
+// Moves a `ScalarMark` between a message's tags and the end of its payload. In Redis, a message without tags of its own
+// has the mark in its payload, because other programs read the message there, and tags would change its format.
 
 extension MessageBody {
     mutating func moveMarkToPayload() {

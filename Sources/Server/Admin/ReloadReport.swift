@@ -1,9 +1,10 @@
-/// What a node has made of its file, or would make of it.
+/// The result of reloading a node's configuration file, or of a dry run of that reload.
 package struct ReloadReport: AdminReport, Equatable, Sendable {
     package var node: String
     /// What is wrong with the file. Nothing has changed then.
     package var error: String?
-    /// Why the application's settings need a restart, all together.
+    /// Why the application's settings (namespaces, webhooks and so on) cannot be reloaded, and need a restart. They
+    /// depend on each other, so a node reloads all of them or none.
     package var obstacle: String?
     package var applied: [String] = []
     /// These take effect once more than half of the members have them in their files.

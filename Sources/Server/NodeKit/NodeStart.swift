@@ -11,7 +11,7 @@ package protocol NodeStart: Sendable {
     var own: ClusterConfiguration.Node { get }
     /// Gossip addresses of the cluster that the node is to join. Empty if it does not join one.
     var join: [String] { get }
-    /// The node has granted a request of `vencejo bootstrap` to found a cluster.
+    /// True once `vencejo bootstrap` has asked this node to found a cluster, and the node has agreed.
     var mayFound: Bool { get }
     /// The node only serves a backup for inspection, so it does not publish scheduled messages.
     var showsBackup: Bool { get }

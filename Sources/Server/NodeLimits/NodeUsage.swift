@@ -7,7 +7,9 @@ package struct NodeUsage: Sendable {
     package let connections = AtomicCount()
     package let refusedConnections = AtomicCount()
     package let subscriptions = AtomicCount()
+    /// The number of replicas that the shards are filling with data.
     package let syncs = AtomicCount()
+    /// The number of shards that are comparing replicas, and therefore share `comparisonRate`.
     package let comparers = AtomicCount()
     package let upgrades: any NodeBucket = LockedBucket()
 

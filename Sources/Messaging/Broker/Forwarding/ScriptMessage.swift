@@ -7,7 +7,7 @@ import Rooms
 /// stored room. `MessageForwarder` sends it there. A restore that dissolves the key partition writes it into the room's
 /// log instead.
 package struct ScriptMessage {
-    /// More than a command adds to the name of its room and its payload.
+    /// An upper bound for the bytes that a publish command needs besides the room's name and the payload.
     private static let commandOverhead = 128
 
     let entry: ForwardingQueue.Entry
@@ -28,7 +28,7 @@ package struct ScriptMessage {
 
     /// Returns the stamp by which the room's partition recognizes a repeat.
     ///
-    /// - Parameter previous: the number of the undecided message that was sent before this one, or 0 if there is none.
+    /// - Parameter previous: the number of the message sent just before this one, if that is still unanswered, or 0.
     package func stamp(from source: PartitionID, previous: UInt64) -> ForwardStamp {
         ForwardStamp(source: source, stream: entry.stream, number: entry.number, previous: previous)
     }

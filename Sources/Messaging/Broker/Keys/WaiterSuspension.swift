@@ -3,8 +3,8 @@ import Primitives
 
 /// Suspends the blocked commands of a node as soon as it is suspected, and resumes them when it is back.
 ///
-/// The lease keeps them for a node that returns. They must not pop elements in the meantime, because their clients may
-/// have died with the node, or have lost their permissions.
+/// The owner keeps an absent node's blocked commands for the length of `waiterLease`, in case the node returns. They
+/// must not pop elements meanwhile, because their clients may have died with the node, or have lost their permissions.
 struct WaiterSuspension {
     let owner: KeyOwner
     private var context: ShardContext { owner.context }

@@ -1,7 +1,7 @@
 import Primitives
 
-/// Decides whether a drain has to wait for a load balancer. A balancer keeps asking a node that is ready, whereas a
-/// script that waits for the node stops at the first good answer.
+/// Decides whether a drain has to wait for a load balancer to stop sending clients. Only repeated readiness checks that
+/// pass indicate a balancer. A single one may come from a script that waits for the node to start.
 package struct BalancerWatch: Sendable {
     /// Twice the longest interval that balancers use by default.
     private static let memory = Interval.seconds(60)

@@ -1,7 +1,7 @@
 import Primitives
 
-/// The receipts that relays have asked an owner for after sending it cursors. Each is given once the entry with those
-/// cursors is applied.
+/// An owner's unanswered requests for receipts. A relay asks for a receipt to learn that the consumers' cursors it has
+/// sent are stored, so the owner answers only once the log entry with those cursors is applied.
 struct CursorReceipts {
     private struct Row {
         let node: NodeID

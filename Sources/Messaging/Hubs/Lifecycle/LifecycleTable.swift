@@ -3,7 +3,7 @@ import Rooms
 /// The table of the lifecycle room at one moment, as its owner has it.
 package struct LifecycleTable {
     package let rows: KeyedTable
-    /// Of the room's last event.
+    /// The offset of the lifecycle room's last event.
     package let lastOffset: UInt64
     /// Lists the rooms that are reported as occupied, in ascending order.
     package let occupiedRooms: () -> [[UInt8]]

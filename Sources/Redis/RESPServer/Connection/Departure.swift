@@ -22,8 +22,9 @@ struct Departure {
 
     mutating func noteBusy(at time: Instant) { lastBusy = max(lastBusy, time) }
 
-    /// A second at first, which outlasts most jobs. Ever shorter pauses count as the deadline nears, so that a busy
-    /// client leaves in one of its longest.
+    /// Whether the client has been silent for a quarter of the time left until the deadline. That is at most a second,
+    /// which outlasts most of a worker's jobs. The required silence shrinks as the deadline nears, so that a busy
+    /// client is disconnected in one of its longest pauses.
     func isSilent(at now: Instant) -> Bool { (now - lastBusy) * 4 >= max(now, deadline) - now }
 
     /// Returns true the first time for each blocked command.

@@ -9,7 +9,7 @@ package struct RevocationHold: Sendable {
     /// Also less than that time, and more than two of the intervals at which a node reads the revocations.
     private static let stall = Interval.milliseconds(2500)
 
-    /// A later turn means that the process was paused.
+    /// The deadline for the shard's next turn. A turn that comes later means that the process was paused.
     private var awakeUntil: Instant
     private var heldSince: Instant?
     private var lastHeld = Instant.zero
@@ -27,8 +27,8 @@ package struct RevocationHold: Sendable {
         return exchange(&awakeUntil, with: now + RevocationHold.pause) < now
     }
 
-    /// Whether messages that arrive now may have been waiting on a stalled link. A slow Redis must not keep them back
-    /// for good, so a hold is followed by a break.
+    /// Whether messages that arrive now may have been waiting on a stalled link. False for the length of `stall` after
+    /// each hold, so that a slow Redis cannot keep messages back for good.
     package func suspectsStall(lastRead: Instant, at now: Instant) -> Bool {
         !isHolding && max(lastRead, lastHeld) + RevocationHold.stall < now
     }

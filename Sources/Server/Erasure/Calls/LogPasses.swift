@@ -2,8 +2,8 @@ import Locks
 import Primitives
 import Rooms
 
-/// The passes of `ErasureSearch` over a partition's log, while they wait for the request for their next page. A pass
-/// counts the messages of every room to know their offsets, which is too much for a cursor.
+/// Keeps the unfinished passes of `ErasureSearch` over a partition's log until their next page is requested. To know
+/// the offsets, a pass counts the messages of every room. Those counts do not fit in a cursor, so they stay here.
 final class LogPasses: Sendable {
     struct Pass: Sendable {
         /// The state when the pass began.
@@ -11,7 +11,8 @@ final class LogPasses: Sendable {
         var sweep: LogSweep
     }
 
-    /// Each keeps a copy of a state alive. A search that has lost its pass begins again.
+    /// Passes are limited in number and age, because each holds a copy of a `PartitionState`. A search whose pass was
+    /// dropped begins again.
     private static let limit = 8
     private static let timeout = Duration.seconds(60)
 
@@ -28,7 +29,8 @@ final class LogPasses: Sendable {
         return cursor
     }
 
-    /// A cursor works only once. If a request is repeated, the findings of its first answer may not have arrived.
+    /// Removes and returns the cursor's pass. A repeated request gets nil, so its search begins again: the first answer
+    /// may have been lost, and continuing would skip that answer's findings.
     func resume(_ cursor: String) -> Pass? {
         waiting.withLock { all in all.firstIndex { $0.cursor == cursor }.map { all.remove(at: $0).pass } }
     }

@@ -1,8 +1,8 @@
 import EventLoops
 import Primitives
 
-/// Waits until everything that was erased before some moment has left the files of a cluster's members, and asks them
-/// for the purges that they do not begin by themselves.
+/// Waits until everything that was erased before `since` has left the files of a cluster's members. Also asks the
+/// members to purge their key logs and former logs, which they do not do by themselves (see `KeyPurgeWatch`).
 package struct CleanFiles {
     private let partitions: Int
     private var rooms: ErasureWatch
@@ -17,7 +17,7 @@ package struct CleanFiles {
 
     /// Returns what still stands in the way at the deadline.
     ///
-    /// - Parameter progress: is told that after each survey before it.
+    /// - Parameter progress: called with the remaining obstacles before each pause.
     package mutating func wait(
         for client: inout ErasureClient,
         until deadline: Instant,

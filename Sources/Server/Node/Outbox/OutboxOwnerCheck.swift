@@ -13,7 +13,7 @@ final class OutboxOwnerCheck: @unchecked Sendable {
     private let shard: Shard
     private let members: ClusterMembers
     private let relay: AdminRelay?
-    /// The ownership whose node has the outbox in its file.
+    /// The term of the last owner whose node has confirmed that this outbox is in its configuration.
     private var confirmed: Term?
     private var nextAsk = Instant.zero
 
@@ -24,7 +24,8 @@ final class OutboxOwnerCheck: @unchecked Sendable {
         self.relay = relay
     }
 
-    /// Returns why nobody may be reading, or nil if the owner of the room for failed rows is known to try.
+    /// Returns why the outbox may have no reader, or nil if the node that should read it has confirmed that it knows
+    /// the outbox. That node is `owner`, the owner of the outbox's `failed_room`.
     func problem(with owner: (node: NodeID, term: Term)?, at now: Instant) -> String? {
         guard let owner else { return "its failed_room has no owner, so no node reads it" }
         guard owner.term != confirmed else { return nil }

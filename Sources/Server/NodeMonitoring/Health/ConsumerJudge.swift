@@ -4,8 +4,8 @@ import Rooms
 
 /// Decides from successive surveys which named consumers have stopped, or are too slow for their rooms.
 ///
-/// The consumer of a quiet room is idle too when a message arrives, for the moment until it acknowledges. A message
-/// therefore only counts if an earlier survey has seen it waiting.
+/// In a quiet room, even a healthy consumer has been idle for long when a message arrives, and looks stalled until it
+/// acknowledges. A waiting message therefore counts only if an earlier survey has seen it waiting too.
 struct ConsumerJudge {
     /// A backlog of this size is reported after two minutes at the latest. Devices that are offline rarely have one.
     private static let longBacklog: UInt64 = 100

@@ -1,6 +1,6 @@
 import Primitives
 
-/// What a look at some of the Redis keys has found that may explain a condition.
+/// A description of some sampled Redis keys, which may help to explain the alert that `condition` names.
 package struct KeySample: Sendable {
     let condition: String
     let text: String

@@ -3,10 +3,11 @@ import Hubs
 import Primitives
 import Rooms
 
-/// The copies of client events for Pusher webhooks, while they wait to learn where their events were stored.
+/// Holds copies of Pusher client events for webhooks until each event's publish is answered. The answer gives the
+/// event's position in its room, which the copy records as its origin.
 ///
-/// They belong to the edge and not to a session, because a client could otherwise evade the webhook by closing its
-/// connection. The broker answers each publish, and limits how many are unanswered.
+/// The copies belong to the edge and not to a session, because a client could otherwise evade the webhook by closing
+/// its connection. The broker answers each publish, and limits how many are unanswered.
 struct ClientEventCopies {
     struct Copy {
         let feed: PusherWebhookFeed
