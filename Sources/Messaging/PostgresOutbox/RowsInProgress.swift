@@ -34,7 +34,7 @@ struct RowsInProgress {
             guard let known = entries[key.id], known.key == key else { continue }
             let old = known.creation?.columns
             let new = page.columns
-            // Forget the row only if no migration has happened since it was read. `ofTime` is left out of the
+            // Forget the row only if no migration has happened since it was read. `createdAtVersion` is left out of the
             // comparison, because it is set for each row, and not for the page.
             if old?.table == new?.table, old?.types == new?.types, old?.revision == new?.revision {
                 entries[key.id] = nil

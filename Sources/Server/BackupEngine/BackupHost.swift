@@ -13,7 +13,7 @@ package protocol BackupHost: Sendable {
     /// The names of the cluster's current members.
     var members: [String] { get }
     /// Whether this is the temporary node that `vencejo restore` starts on a backup.
-    var showsBackup: Bool { get }
+    var isBackupViewer: Bool { get }
     var writer: LogWriter { get }
     var heldLog: HeldLog { get }
     var shards: Range<Int> { get }

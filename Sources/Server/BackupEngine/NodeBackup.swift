@@ -59,7 +59,7 @@ package final class NodeBackup: Sendable {
     package func answer(_ operation: String, _ parameters: [String: String]) async -> Result<[UInt8], BackupRefusal> {
         if operation == "cut" { return await cut() }
         if operation == "report" { return await record(parameters) }
-        if operation == "inventory", node.showsBackup {
+        if operation == "inventory", node.isBackupViewer {
             return .success(await inventory(horizon: parameters["horizon"].flatMap { Timestamp($0) } ?? 0).encoded())
         }
         guard let id = parameters["id"].flatMap({ UInt64($0) }) else {

@@ -36,7 +36,7 @@ extension NodeService {
         let cluster = try await Systemd.whileWaitingForPeers { try await KnownCluster.find(setup, storage, mesh) }
 
         // From here on, the node can shut down cleanly.
-        let stopRequest = await StopRequest(setup.logger, handlesSignals: !setup.showsBackup)
+        let stopRequest = await StopRequest(setup.logger, handlesSignals: !setup.isBackupViewer)
         let events = EventLog(setup)
         if let notice = cluster.restoreNotice { events.append(kind: "recovery", notice) }
         // A node that was removed from the cluster stops.

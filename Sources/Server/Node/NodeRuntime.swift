@@ -101,7 +101,7 @@ struct NodeRuntime: Sendable {
         case .caughtUp(let shard): if storage.directory.caughtUp(shard, of: inboxes.indices.count) { endDoubt() }
         case .records(let records, let overrules):
             // Users stored in a backup must not be able to log in to the node that inspects it.
-            guard !setup.showsBackup else { break }
+            guard !setup.isBackupViewer else { break }
             self.records.adopt(records, overrules: overrules)
             takeover.recordsChanged()
         case .agreed(let settings): agreement.adopt(settings)

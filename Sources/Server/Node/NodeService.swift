@@ -22,14 +22,14 @@ package enum NodeService {
     ///   with the other nodes of `configuration`, unless it already belongs to one.
     /// - Parameter live: Applies changes of the configuration while the node runs.
     /// - Parameter reload: Lets operators reload the node through its admin port.
-    /// - Parameter showsBackup: See `NodeSetup.showsBackup`.
+    /// - Parameter isBackupViewer: See `NodeSetup.isBackupViewer`.
     package static func run(
         configuration: ClusterConfiguration,
         node name: String,
         join: [String] = [],
         live: LiveSettings,
         reload: ConfigurationReload? = nil,
-        showsBackup: Bool = false,
+        isBackupViewer: Bool = false,
         demo: ChatDemo? = nil,
         logger: Logger
     ) async throws {
@@ -44,7 +44,7 @@ package enum NodeService {
             join: join,
             live: live,
             reload: reload,
-            showsBackup: showsBackup,
+            isBackupViewer: isBackupViewer,
             demo: demo,
             logger: logger
         )

@@ -41,7 +41,7 @@ final class NodeSetup: NodeStart {
     let refusalLog: RefusalLog
     let audit: AuditTrail
     let logger: Logger
-    let showsBackup: Bool
+    let isBackupViewer: Bool
     /// Nil unless `vencejo cluster` has started the node.
     let demo: ChatDemo?
     private let isFoundingGranted = Atomic(false)
@@ -57,7 +57,7 @@ final class NodeSetup: NodeStart {
         join: [String] = [],
         live: LiveSettings,
         reload: ConfigurationReload? = nil,
-        showsBackup: Bool = false,
+        isBackupViewer: Bool = false,
         demo: ChatDemo? = nil,
         logger: Logger
     ) throws {
@@ -67,7 +67,7 @@ final class NodeSetup: NodeStart {
         self.join = join
         self.live = live
         self.reload = reload
-        self.showsBackup = showsBackup
+        self.isBackupViewer = isBackupViewer
         self.demo = demo
         self.logger = logger
         tokens = try ClientTokens(configuration, live)

@@ -154,7 +154,7 @@ package struct NodeStorage: Sendable {
         }
         if let members { try NodeStorage.checkMode(setup, members, formation, path) }
         keyring = try store.readMeta(GossipKeyring.file)
-        records = setup.showsBackup ? ClusterRecords() : try RecordsFile.read(in: store)
+        records = setup.isBackupViewer ? ClusterRecords() : try RecordsFile.read(in: store)
         agreed = try SettingsAgreement.load(from: store)
         try NodeWatermarks.Start.check(store)
         // Every reason to refuse the directory comes before this.

@@ -14,7 +14,7 @@ package protocol NodeStart: Sendable {
     /// True once `vencejo bootstrap` has asked this node to found a cluster, and the node has agreed.
     var mayFound: Bool { get }
     /// The node only serves a backup for inspection, so it does not publish scheduled messages.
-    var showsBackup: Bool { get }
+    var isBackupViewer: Bool { get }
     var started: Instant { get }
     /// The maximum number of files and sockets that the process may have open.
     var descriptorLimit: UInt64 { get }

@@ -89,10 +89,10 @@ package struct OutboxExchanges {
         let ofRevision = UInt32(truncatingIfNeeded: OutboxSQL.hash(versions.joined(separator: ",")))
         page.columns = columns
         for index in page.rows.indices {
-            // A changed `ofTime` lets a row match an earlier one that is a time zone apart. Whole seconds can match by
-            // chance, so for them only a new type counts: a mere GRANT changes the revision too.
+            // A changed `createdAtVersion` lets a row match an earlier one that is a time zone apart. Whole seconds can
+            // match by chance, so for them only a new type counts: a mere GRANT changes the revision too.
             let isWhole = page.rows[index].creation?.microseconds.isMultiple(of: 1_000_000) == true
-            columns.ofTime = isWhole ? ofType : ofRevision
+            columns.createdAtVersion = isWhole ? ofType : ofRevision
             page.rows[index].creation?.columns = columns
             page.rows[index].fit(into: request.payloadLimit, isJSONB: facts[2] == "t")
         }

@@ -34,7 +34,7 @@ import Testing
         #expect(patched == expected && former == table)
         for time: Timestamp in [0, 500, 100_000] {
             #expect(model(of: table.ended(by: time)) == expected.filter { $0.value.until <= time })
-            #expect(table.firstEnd(after: time) == expected.values.map(\.until).filter { $0 > time }.min())
+            #expect(table.earliestExpiry(after: time) == expected.values.map(\.until).filter { $0 > time }.min())
         }
     }
 

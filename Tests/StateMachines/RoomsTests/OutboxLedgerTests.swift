@@ -111,7 +111,7 @@ extension Partition {
         _ = try partition.step(1, row: 1, batch: 1, creation: before)
         partition.state = try PartitionState(partition: PartitionID(3), snapshot: partition.state.encodeSnapshot())
         var changed = OutboxColumns(table: columns[0], types: columns[1], revision: columns[2])
-        changed.ofTime = 1
+        changed.createdAtVersion = 1
         let after = OutboxCreation(microseconds: time + shift, columns: changed)
         for batch in 2...3 as ClosedRange<UInt64> {
             _ = try partition.step(1, row: 1, digest: 9, batch: batch, creation: after)
@@ -125,7 +125,7 @@ extension Partition {
         func isSameRow(altersTime: Bool, shift: Int64, fingerprint: UInt64?) -> Bool {
             var after = before
             after.columns.types = 2
-            after.columns.ofTime = altersTime ? 1 : 0
+            after.columns.createdAtVersion = altersTime ? 1 : 0
             after.microseconds += shift
             after.fingerprint = fingerprint
             return after.isMigration(of: before)
@@ -147,7 +147,7 @@ extension Partition {
         var creation = OutboxCreation(microseconds: 1_000_000, columns: OutboxColumns(table: 1, types: 1, revision: 1))
         _ = try partition.step(1, row: 1, batch: 1, creation: creation)
         creation.columns.types = 2
-        creation.columns.ofTime = 1
+        creation.columns.createdAtVersion = 1
         creation.microseconds += shift
         creation.hasOriginalTime = true
         _ = try partition.step(1, row: 1, digest: 9, batch: 2, creation: creation)
@@ -161,7 +161,7 @@ extension Partition {
             var after = before
             after.microseconds += 3_600_000_000
             after.columns.types = 2
-            after.columns.ofTime = 1
+            after.columns.createdAtVersion = 1
             after.columns.sequenceFile = 1
             change(&after.columns)
             return after.isMigration(of: before)

@@ -5,13 +5,13 @@ struct RevocationTotals: Equatable, Sendable {
     var bytes = 0
     var digest: UInt64 = 0
     /// The earliest time at which one of the revocations expires.
-    var firstEnd = Timestamp.max
+    var earliestExpiry = Timestamp.max
 
     mutating func add(_ other: RevocationTotals) {
         count += other.count
         bytes += other.bytes
         digest &+= other.digest
-        firstEnd = min(firstEnd, other.firstEnd)
+        earliestExpiry = min(earliestExpiry, other.earliestExpiry)
     }
 }
 
@@ -30,7 +30,7 @@ struct RevocationLeaf: Equatable, Sendable {
                 let length = try reader.readCount(limit: reader.remaining, "revoked user")
                 let start = reader.position
                 _ = try reader.readRaw(count: length)
-                totals.firstEnd = min(totals.firstEnd, try RevocationRecord(from: &reader).until)
+                totals.earliestExpiry = min(totals.earliestExpiry, try RevocationRecord(from: &reader).until)
                 totals.count += 1
                 totals.bytes += reader.position - start
             }

@@ -68,8 +68,8 @@ package struct RevocationTable: Equatable, Sendable {
     /// Returns about `limit` of the rows that have ended.
     package func ended(by time: Timestamp, limit: Int = .max) -> [Row] {
         var rows: [Row] = []
-        for page in pages where page.totals.firstEnd <= time {
-            for leaf in page.leaves where leaf.totals.firstEnd <= time && rows.count < limit {
+        for page in pages where page.totals.earliestExpiry <= time {
+            for leaf in page.leaves where leaf.totals.earliestExpiry <= time && rows.count < limit {
                 rows += leaf.rows { $0.until <= time }
             }
         }
@@ -77,15 +77,15 @@ package struct RevocationTable: Equatable, Sendable {
     }
 
     /// When the first of the revocations ends that are in force at `time`.
-    package func firstEnd(after time: Timestamp) -> Timestamp? {
+    package func earliestExpiry(after time: Timestamp) -> Timestamp? {
         var first = Timestamp.max
         /// Returns false if the part has to be searched.
         func take(_ end: Timestamp) -> Bool {
             if end > time { first = min(first, end) }
             return end > time
         }
-        for page in pages where !take(page.totals.firstEnd) {
-            for leaf in page.leaves where !take(leaf.totals.firstEnd) {
+        for page in pages where !take(page.totals.earliestExpiry) {
+            for leaf in page.leaves where !take(leaf.totals.earliestExpiry) {
                 leaf.visit { _, record, _ in
                     _ = take(record.until)
                     return true

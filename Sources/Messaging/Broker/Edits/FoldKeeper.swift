@@ -28,7 +28,7 @@ final class FoldKeeper {
     private let context: ShardContext
     private let evicting = PacedTask(.timers)
     /// True once this owner has gathered the command that switches the partition to the spill format.
-    private var isAdopting = false
+    private var hasRequestedSpillFormat = false
     private var nextEviction = Instant.zero
     private var replaying = Replaying.idle
     private var nextReplay = Instant.zero
@@ -58,7 +58,7 @@ final class FoldKeeper {
     /// The owner no longer accepts writes.
     func stop() {
         writes = FoldWrites()
-        isAdopting = false
+        hasRequestedSpillFormat = false
         replaying = .idle
     }
 
@@ -66,7 +66,7 @@ final class FoldKeeper {
     func advance() {
         guard owner.acceptsWrites else { return }
         writes.noteApplied(owner.withState { $0.applied })
-        if awaitsFormat, !exchange(&isAdopting, with: true) {
+        if awaitsFormat, !exchange(&hasRequestedSpillFormat, with: true) {
             owner.gather { $0.adopt(format: PartitionFormat.spill) }
         }
         guard owner.withState({ $0.canSpill }), context.disk != .full else { return }

@@ -14,7 +14,7 @@ final class AbsenceHold {
 
     private unowned(unsafe) let context: ShardContext
     /// The deadline for the shard's next tick. If the clock passes it, the process was paused.
-    private var awakeUntil: Instant
+    private var tickDeadline: Instant
     /// After this time, the node has been out of touch with a majority for too long.
     private var inTouchUntil = Instant.zero
     /// A restarted member defers its clients' input until this time, so that its first links can come up and begin a
@@ -29,8 +29,8 @@ final class AbsenceHold {
 
     init(_ context: ShardContext) {
         self.context = context
-        awakeUntil = context.now + context.settings.degradedAfter
-        linksDueAt = context.settings.isEstablished && context.settings.nodes.count > 1 ? awakeUntil : .zero
+        tickDeadline = context.now + context.settings.degradedAfter
+        linksDueAt = context.settings.isEstablished && context.settings.nodes.count > 1 ? tickDeadline : .zero
         updateHub()
     }
 
@@ -60,8 +60,8 @@ final class AbsenceHold {
     func tick(beforePausing pause: Interval) {
         beginIfBack()
         if let heldSince, context.now - heldSince > context.settings.catchUpTimeout { release() }
-        awakeUntil = context.now + pause + context.settings.degradedAfter
-        if heldSince == nil, isInTouch { inTouchUntil = awakeUntil }
+        tickDeadline = context.now + pause + context.settings.degradedAfter
+        if heldSince == nil, isInTouch { inTouchUntil = tickDeadline }
         updateHub()
     }
 
@@ -78,10 +78,10 @@ final class AbsenceHold {
     private func beginIfBack() {
         let before = exchange(&heard, with: context.peers.count { $0.isUp && !$0.isSuspected })
         guard isBehind, context.control.members.count > 1,
-            context.now > awakeUntil || heldSince == nil && (isInTouch || heard > before)
+            context.now > tickDeadline || heldSince == nil && (isInTouch || heard > before)
         else { return }
         heldSince = context.now
-        awakeUntil = context.now + context.settings.degradedAfter
+        tickDeadline = context.now + context.settings.degradedAfter
         updateHub()
         context.post(.wasAway, to: 0)
     }
@@ -89,14 +89,14 @@ final class AbsenceHold {
     private func updateHub() {
         let defersInput = isHolding || inTouchUntil == .zero && context.now < linksDueAt
         context.hub.defersInputAfter =
-            defersInput ? .zero : context.control.members.count > 1 ? awakeUntil : .distantFuture
+            defersInput ? .zero : context.control.members.count > 1 ? tickDeadline : .distantFuture
     }
 
     private func release() {
         heldSince = nil
         bytes = 0
-        awakeUntil = context.now + context.settings.degradedAfter
-        if isInTouch { inTouchUntil = awakeUntil }
+        tickDeadline = context.now + context.settings.degradedAfter
+        if isInTouch { inTouchUntil = tickDeadline }
         updateHub()
         for message in exchange(&messages, with: []) { context.hub.receive(message) }
     }

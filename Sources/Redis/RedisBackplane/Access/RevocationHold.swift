@@ -10,21 +10,21 @@ package struct RevocationHold: Sendable {
     private static let stall = Interval.milliseconds(2500)
 
     /// The deadline for the shard's next turn. A turn that comes later means that the process was paused.
-    private var awakeUntil: Instant
+    private var tickDeadline: Instant
     private var heldSince: Instant?
     private var lastHeld = Instant.zero
 
-    package init(at now: Instant) { awakeUntil = now + RevocationHold.pause }
+    package init(at now: Instant) { tickDeadline = now + RevocationHold.pause }
 
     package var isHolding: Bool { heldSince != nil }
     /// See `Hub.defersInputAfter`.
-    package var defersInputAfter: Instant { isHolding ? .zero : awakeUntil }
+    package var defersInputAfter: Instant { isHolding ? .zero : tickDeadline }
 
     /// Returns true if the process was paused since its last turn.
     package mutating func noteTurn(at now: Instant) -> Bool {
         if isHolding { lastHeld = now }
         if let heldSince, now - heldSince > RevocationHold.timeout { self.heldSince = nil }
-        return exchange(&awakeUntil, with: now + RevocationHold.pause) < now
+        return exchange(&tickDeadline, with: now + RevocationHold.pause) < now
     }
 
     /// Whether messages that arrive now may have been waiting on a stalled link. False for the length of `stall` after

@@ -61,7 +61,7 @@ package struct ErasureSweep {
                 finding.letters.filter { erased.covers($0) }.map { $0.offset }
             }
             deadLetters += found.count
-            rewritten.formUnion(found.withLetters)
+            rewritten.formUnion(found.partitionsWithCopies)
             guard isLast || found.count == 0 else { continue }
             lacksRecords = erased.hasForgotten
             for partition in rewritten.sorted() where !isDryRun {
@@ -78,7 +78,7 @@ package struct ErasureSweep {
         /// The partitions in which something was picked.
         var erasedIn: Set<Int> = []
         /// The partitions that have, or have had, a room for copies such as dead letters.
-        var withLetters: Set<Int> = []
+        var partitionsWithCopies: Set<Int> = []
     }
 
     /// Erases the messages that `select` picks from the findings in all partitions.
@@ -98,9 +98,9 @@ package struct ErasureSweep {
                 try Task.checkCancellation()
                 let page = try await client.ask(operation, "\(query)&after=\(after)", of: partition)
                 cursor = page.next
-                if page.hasLetterRoom { all.withLetters.insert(partition) }
+                if page.hasLetterRoom { all.partitionsWithCopies.insert(partition) }
                 for finding in page.findings {
-                    if !finding.letters.isEmpty { all.withLetters.insert(partition) }
+                    if !finding.letters.isEmpty { all.partitionsWithCopies.insert(partition) }
                     for offset in select(finding) where found[finding.room, default: []].insert(offset).inserted {
                         all.count += 1
                         all.erasedIn.insert(partition)

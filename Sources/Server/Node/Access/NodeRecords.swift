@@ -170,7 +170,7 @@ final class NodeRecords: @unchecked Sendable {
         let now = WallClock.now()
         let revocations = Revocations(known.revocations, at: now)
         // Those that end within a second of each other are dropped together.
-        nextRevocationEnd = known.revocations.firstEnd(after: now).map { max($0, now + 1000) }
+        nextRevocationEnd = known.revocations.earliestExpiry(after: now).map { max($0, now + 1000) }
         self.revocations.withLock { $0 = revocations }
         inboxes.post(
             .call { [self] runtime in

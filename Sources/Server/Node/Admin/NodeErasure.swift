@@ -17,7 +17,7 @@ struct NodeErasure: Sendable {
 
     /// Runs until the task is cancelled. Does nothing on the temporary node that `vencejo restore` starts on a backup.
     func finish(using dispatcher: AdminDispatcher) async {
-        guard !host.showsBackup else { return }
+        guard !host.isBackupViewer else { return }
         var finisher = ErasureFinisher(host, MeshTransport(host: host, dispatcher: dispatcher), host.node.setup.logger)
         await finisher.run(host.node.newErasures.stream)
     }

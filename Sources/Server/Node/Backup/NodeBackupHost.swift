@@ -16,7 +16,7 @@ struct NodeBackupHost: BackupHost {
     var configuration: ClusterConfiguration { node.configuration }
     var own: ClusterConfiguration.Node { node.setup.own }
     var members: [String] { node.members.list.nodes.map(\.name) }
-    var showsBackup: Bool { node.setup.showsBackup }
+    var isBackupViewer: Bool { node.setup.isBackupViewer }
     var writer: LogWriter { node.writer }
     var heldLog: HeldLog { node.storage.heldLog }
     var shards: Range<Int> { node.inboxes.indices }

@@ -21,7 +21,7 @@ extension GatewayConfiguration {
         self.init(configuration)
         nodeName = setup.own.id
         run = setup.run
-        if setup.showsBackup { lifecycleRoom = nil }
+        if setup.isBackupViewer { lifecycleRoom = nil }
         nodeConnections = setup.usage.connections
         nodeRefusedConnections = setup.usage.refusedConnections
         nodeUpgrades = setup.usage.upgrades

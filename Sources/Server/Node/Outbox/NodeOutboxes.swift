@@ -20,7 +20,7 @@ final class NodeOutboxes: Sendable {
         self.shards = shards
         self.relay = relay
         // The temporary node that `vencejo restore` starts on a backup must not consume the table's rows.
-        guard !node.setup.showsBackup else { return }
+        guard !node.setup.isBackupViewer else { return }
         adopt(node.configuration.postgresOutboxes)
         node.setup.live.follow { [self] running, _ in { self.adopt(running.postgresOutboxes) } }
     }

@@ -112,18 +112,18 @@ struct NodeMonitor: Sendable {
     private func outboxSamples() async -> [OutboxSample] { await backplane.outboxes?.samples() ?? [] }
 
     private func refusalTroubles(_ recent: Outcomes) async -> [RefusalJudge.Trouble] {
-        var door = RefusalJudge(
+        var judge = RefusalJudge(
             recent: recent,
             differences: backplane.agreement?.differingSettings ?? [],
             hasClients: false
         )
-        guard !door.troubles.isEmpty else { return [] }
+        guard !judge.troubles.isEmpty else { return [] }
         let others = backplane.control?.members.seen.filter { $0.state.isLive && $0.metadata.name != setup.own.id }
-        door.connectionsElsewhere = others?.map { Int($0.metadata.connections) } ?? []
-        for probe in backplane.diagnostics.probes where !door.hasClients {
-            door.hasClients = (try? await probe.run { $0.hasClients }) ?? false
+        judge.connectionsElsewhere = others?.map { Int($0.metadata.connections) } ?? []
+        for probe in backplane.diagnostics.probes where !judge.hasClients {
+            judge.hasClients = (try? await probe.run { $0.hasClients }) ?? false
         }
-        return door.troubles
+        return judge.troubles
     }
 
     func readiness(_ policy: ReadinessPolicy = ReadinessPolicy()) async -> HealthReport {
@@ -151,7 +151,7 @@ struct NodeMonitor: Sendable {
         var all = causes.descriptors(areExhausted: isOutOfDescriptors, limit: setup.descriptorLimit)
         all += causes.failures(recent, isFailing: judge.isFailing)
         all += causes.credentials(recent)
-        all += causes.door(await refusalTroubles(recent), quotas: quotas())
+        all += causes.refusedClients(await refusalTroubles(recent), quotas: quotas())
         all += causes.hooks(recent)
         all += causes.outboxes(await outboxSamples())
         all += causes.consumers(consumers.findings)

@@ -33,8 +33,8 @@ struct BrokerShards: Sendable {
             settings.nodeSyncs = node.setup.usage.syncs
             settings.nodeComparers = node.setup.usage.comparers
             settings.hub.nodeSubscriptions = node.setup.usage.subscriptions
-            settings.publishesByItself = !node.setup.showsBackup
-            if node.setup.showsBackup { settings.lifecycleRoom = nil }
+            settings.publishesByItself = !node.setup.isBackupViewer
+            if node.setup.isBackupViewer { settings.lifecycleRoom = nil }
             settings.doubt = node.storage.directory.record.doubt
             // A group that is missing from an old image may have been added after the image was taken.
             settings.hasLostRecords = node.storage.hasLostRecords || settings.doubt == .all

@@ -20,7 +20,7 @@ package final class ShardProbe: PublishObserver, @unchecked Sendable {
         var messages = 0
         var bytes = 0
         /// The room's owner has found no subscriber for the last message.
-        var isUnheard = false
+        var hasNoSubscribers = false
     }
 
     /// The records of each step that all shards of a node hold for a trace.
@@ -133,16 +133,20 @@ package final class ShardProbe: PublishObserver, @unchecked Sendable {
         return measurements.removeValue(forKey: id) ?? [:]
     }
 
-    private func count(bytes: Int, in room: RoomName, isUnheard: Bool = false) {
+    private func count(bytes: Int, in room: RoomName, hasNoSubscribers: Bool = false) {
         for id in Array(measurements.keys) {
             if let known = measurements[id]?[room] {
                 measurements[id]?[room] = Flow(
                     messages: known.messages + 1,
                     bytes: known.bytes + bytes,
-                    isUnheard: isUnheard
+                    hasNoSubscribers: hasNoSubscribers
                 )
             } else if measurements[id]?.count ?? 0 < ShardProbe.measuredRoomsMax {
-                measurements[id]?[room.compacted()] = Flow(messages: 1, bytes: bytes, isUnheard: isUnheard)
+                measurements[id]?[room.compacted()] = Flow(
+                    messages: 1,
+                    bytes: bytes,
+                    hasNoSubscribers: hasNoSubscribers
+                )
             }
         }
     }
@@ -156,7 +160,7 @@ package final class ShardProbe: PublishObserver, @unchecked Sendable {
     }
 
     package func didOrder(_ publication: Publication, in room: RoomName, epoch: UInt64, nodes: Int, subscribers: Int) {
-        count(bytes: publication.body.count, in: room, isUnheard: nodes == 0)
+        count(bytes: publication.body.count, in: room, hasNoSubscribers: nodes == 0)
         diagnostics.publishes?.didOrder(publication, in: room, epoch: epoch, nodes: nodes, subscribers: subscribers)
         diagnostics.spans?.didOrder(publication, in: room, epoch: epoch, nodes: nodes, subscribers: subscribers)
     }

@@ -12,7 +12,7 @@ package final class BusyRoomWatch: Sendable {
         let messages: Int
         let bytes: Int
         /// The room's last measured message had no subscribers.
-        var isUnheard = false
+        var hasNoSubscribers = false
     }
 
     private let current = RankedLock(.registry, Finding?.none)
@@ -46,7 +46,7 @@ package final class BusyRoomWatch: Sendable {
                 room: $0.key,
                 messages: $0.value.messages,
                 bytes: $0.value.bytes,
-                isUnheard: $0.value.isUnheard
+                hasNoSubscribers: $0.value.hasNoSubscribers
             )
         }
         current.withLock { $0 = finding }

@@ -75,7 +75,7 @@ package struct NodeCauses {
     }
 
     /// Explains why the node refuses new clients.
-    package func door(_ troubles: [RefusalJudge.Trouble], quotas: QuotaReport = QuotaReport()) -> [Cause] {
+    package func refusedClients(_ troubles: [RefusalJudge.Trouble], quotas: QuotaReport = QuotaReport()) -> [Cause] {
         let rates: [String] = QuotaKey.Kind.allCases.filter(\.isRate).map(\.label)
         let full: [String] = quotas.quotas.filter { !rates.contains($0.kind) && $0.used >= $0.limit ?? .max }.map {
             "\($0.kind) of \($0.name)"
@@ -169,7 +169,7 @@ package struct NodeCauses {
         let text =
             "\(node)'s busiest room is \(busiest.room): "
             + "\(busiest.messages) messages and \(busiest.bytes) bytes a second"
-            + (busiest.isUnheard ? ", and no subscribers" : "")
+            + (busiest.hasNoSubscribers ? ", and no subscribers" : "")
         return [Cause(.info, PrintableText.of(text), see: busiest.condition)]
     }
 

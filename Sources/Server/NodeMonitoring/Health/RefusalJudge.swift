@@ -58,10 +58,10 @@ package struct RefusalJudge {
     }
 
     private static let fewRefusals: UInt64 = 5
-    private static let nearlyAll: UInt64 = 90
-    /// The percentage of refusals from which a limit counts as trouble. It is lower than `nearlyAll`, because a limit
-    /// may hit only one tenant among many.
-    private static let many: UInt64 = 20
+    private static let refusalPercent: UInt64 = 90
+    /// The percentage of refusals from which a limit counts as trouble. It is lower than `refusalPercent`, because a
+    /// limit may hit only one tenant among many.
+    private static let limitPercent: UInt64 = 20
 
     /// Another node with at most this many connections counts as having no clients, because the number in gossip
     /// includes plain HTTP connections.
@@ -101,7 +101,8 @@ package struct RefusalJudge {
             case .claims: refused + recent[.accepted(.token)]
             case .origin, .credentials, .limit, .proxy, .upgrade, .hook: refused + recent[.admitted(.gateway)]
             }
-        let threshold = reason == .limit || reason == .redisLimit ? RefusalJudge.many : RefusalJudge.nearlyAll
+        let threshold =
+            reason == .limit || reason == .redisLimit ? RefusalJudge.limitPercent : RefusalJudge.refusalPercent
         let differing = reason.settings.filter(differences.contains)
         let needsSecondSign = reason == .upgrade || !reason.settings.isEmpty
         guard refused * 100 >= attempts * threshold, !needsSecondSign || !differing.isEmpty || isClusterEmpty

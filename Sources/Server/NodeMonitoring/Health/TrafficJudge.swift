@@ -93,12 +93,13 @@ package struct TrafficJudge: Sendable {
         func change(from usual: Double) -> Change {
             Change(measure: measure, detail: series.detail, usual: usual, current: current, since: uptime)
         }
-        if let floor = measure.fallsFrom, let usual = periods.filter({ $0.high <= 1.5 * $0.low }).map(\.low).max(),
+        if let floor = measure.minimumBeforeFall,
+            let usual = periods.filter({ $0.high <= 1.5 * $0.low }).map(\.low).max(),
             usual >= floor, current * TrafficJudge.factor < usual
         {
             return change(from: usual)
         }
-        guard let floor = measure.risesTo, let usual = periods.map(\.high).min(), current >= floor,
+        guard let floor = measure.minimumAfterRise, let usual = periods.map(\.high).min(), current >= floor,
             current > usual * TrafficJudge.factor
         else { return nil }
         return change(from: usual)

@@ -14,9 +14,9 @@ struct TrafficMeasure: Sendable {
     /// Each value of this label is judged by itself.
     let label: String?
     /// A fall is reported only if the usual level was at least this. Nil if falls are never reported.
-    let fallsFrom: Double?
+    let minimumBeforeFall: Double?
     /// A rise is reported only if the new level is at least this. Nil if rises are never reported.
-    let risesTo: Double?
+    let minimumAfterRise: Double?
     private(set) var isError = false
 
     private init(
@@ -24,19 +24,19 @@ struct TrafficMeasure: Sendable {
         _ text: String,
         _ metrics: String...,
         by label: String? = nil,
-        fallsFrom: Double? = nil,
-        risesTo: Double? = nil
+        minimumBeforeFall: Double? = nil,
+        minimumAfterRise: Double? = nil
     ) {
         self.name = name
         self.text = text
         self.metrics = metrics
         self.label = label
-        self.fallsFrom = fallsFrom
-        self.risesTo = risesTo
+        self.minimumBeforeFall = minimumBeforeFall
+        self.minimumAfterRise = minimumAfterRise
     }
 
     private static func errors(_ name: String, _ text: String, _ metric: String, by label: String? = nil) -> Self {
-        var measure = Self(name, text, metric, by: label, risesTo: 5)
+        var measure = Self(name, text, metric, by: label, minimumAfterRise: 5)
         measure.isError = true
         return measure
     }
@@ -62,53 +62,59 @@ struct TrafficMeasure: Sendable {
     static let all: [TrafficMeasure] = web + backends + redis + failures
 
     private static let web: [TrafficMeasure] = [
-        Self("clients", "web clients", "active_sessions", fallsFrom: 10, risesTo: 200),
-        Self("role_clients", "web clients with the role *", "role_connections", by: "role", fallsFrom: 10),
-        Self("new_clients", "new web clients", "handshake_successes_total", fallsFrom: 10),
+        Self("clients", "web clients", "active_sessions", minimumBeforeFall: 10, minimumAfterRise: 200),
+        Self("role_clients", "web clients with the role *", "role_connections", by: "role", minimumBeforeFall: 10),
+        Self("new_clients", "new web clients", "handshake_successes_total", minimumBeforeFall: 10),
         Self(
             "publishes",
             "publishes",
             "publishes_accepted_total",
             "publishes_best_effort_total",
-            fallsFrom: 20,
-            risesTo: 600
+            minimumBeforeFall: 20,
+            minimumAfterRise: 600
         ),
-        Self("deliveries", "messages with subscribers", "broadcasts_total", fallsFrom: 20),
+        Self("deliveries", "messages with subscribers", "broadcasts_total", minimumBeforeFall: 20),
         Self(
             "namespace_deliveries",
             "deliveries in the namespace \"*\"",
             "namespace_message_latency_seconds_count",
             by: "namespace",
-            fallsFrom: 20,
-            risesTo: 600
+            minimumBeforeFall: 20,
+            minimumAfterRise: 600
         ),
-        Self("client_bytes", "bytes sent to web clients", "client_bytes_out_total", risesTo: 5e6),
-        Self("acknowledgements", "acknowledgements of consumers", "acknowledged_total", fallsFrom: 20),
-        Self("replays", "messages replayed from history", "messages_replayed_total", risesTo: 600),
-        Self("stored_bytes", "the bytes that rooms retain", "rooms_bytes", fallsFrom: 1e4),
-        Self("rooms", "stored rooms", "rooms", risesTo: 500),
-        Self("presence", "members of rooms with presence", "presence_members", fallsFrom: 10, risesTo: 200),
+        Self("client_bytes", "bytes sent to web clients", "client_bytes_out_total", minimumAfterRise: 5e6),
+        Self("acknowledgements", "acknowledgements of consumers", "acknowledged_total", minimumBeforeFall: 20),
+        Self("replays", "messages replayed from history", "messages_replayed_total", minimumAfterRise: 600),
+        Self("stored_bytes", "the bytes that rooms retain", "rooms_bytes", minimumBeforeFall: 1e4),
+        Self("rooms", "stored rooms", "rooms", minimumAfterRise: 500),
+        Self(
+            "presence",
+            "members of rooms with presence",
+            "presence_members",
+            minimumBeforeFall: 10,
+            minimumAfterRise: 200
+        ),
     ]
 
     private static let backends: [TrafficMeasure] = [
-        Self("scheduled", "scheduled messages that fall due", "publishes_scheduled_total", fallsFrom: 20),
-        Self("pending_schedules", "pending scheduled messages", "scheduled_messages", risesTo: 200),
-        Self("hook_calls", "calls of *", "hook_calls_total", by: "hook", fallsFrom: 20, risesTo: 300),
+        Self("scheduled", "scheduled messages that fall due", "publishes_scheduled_total", minimumBeforeFall: 20),
+        Self("pending_schedules", "pending scheduled messages", "scheduled_messages", minimumAfterRise: 200),
+        Self("hook_calls", "calls of *", "hook_calls_total", by: "hook", minimumBeforeFall: 20, minimumAfterRise: 300),
         Self(
             "webhook_events",
             "events sent to webhook *",
             "webhook_receiver_events_total",
             by: "webhook",
-            fallsFrom: 20,
-            risesTo: 600
+            minimumBeforeFall: 20,
+            minimumAfterRise: 600
         ),
         Self(
             "outbox_rows",
             "rows found in PostgreSQL outbox *",
             "postgres_outbox_rows_total",
             by: "outbox",
-            fallsFrom: 20,
-            risesTo: 600
+            minimumBeforeFall: 20,
+            minimumAfterRise: 600
         ),
     ]
 
@@ -118,27 +124,27 @@ struct TrafficMeasure: Sendable {
             "Redis * commands",
             "resp_command_calls_total",
             by: "command",
-            fallsFrom: 20,
-            risesTo: 300
+            minimumBeforeFall: 20,
+            minimumAfterRise: 300
         ),
-        Self("redis_connections", "new Redis connections", "resp_connections_total", risesTo: 300),
-        Self("redis_bytes", "bytes sent to Redis clients", "resp_bytes_out_total", risesTo: 5e6),
-        Self("redis_input", "bytes received from Redis clients", "resp_bytes_in_total", risesTo: 5e6),
-        Self("redis_workers", "Redis clients that wait for jobs", "blocked_clients", fallsFrom: 0.9),
-        Self("redis_subscribers", "Redis subscribers", "resp_subscribers", fallsFrom: 0.9),
-        Self("redis_deliveries", "messages to Redis subscribers", "resp_deliveries_total", fallsFrom: 20),
-        Self("keys", "Redis keys", "keys", fallsFrom: 100, risesTo: 1000),
-        Self("keys_memory", "the bytes in Redis keys", "keys_memory_bytes", risesTo: 1e7),
-        Self("cache_hits", "reads that find their Redis key", "keys_hits_total", fallsFrom: 60),
-        Self("cache_misses", "reads that miss their Redis key", "keys_misses_total", risesTo: 300),
-        Self("expiries", "Redis keys that expire", "keys_expired_total", fallsFrom: 60, risesTo: 300),
+        Self("redis_connections", "new Redis connections", "resp_connections_total", minimumAfterRise: 300),
+        Self("redis_bytes", "bytes sent to Redis clients", "resp_bytes_out_total", minimumAfterRise: 5e6),
+        Self("redis_input", "bytes received from Redis clients", "resp_bytes_in_total", minimumAfterRise: 5e6),
+        Self("redis_workers", "Redis clients that wait for jobs", "blocked_clients", minimumBeforeFall: 0.9),
+        Self("redis_subscribers", "Redis subscribers", "resp_subscribers", minimumBeforeFall: 0.9),
+        Self("redis_deliveries", "messages to Redis subscribers", "resp_deliveries_total", minimumBeforeFall: 20),
+        Self("keys", "Redis keys", "keys", minimumBeforeFall: 100, minimumAfterRise: 1000),
+        Self("keys_memory", "the bytes in Redis keys", "keys_memory_bytes", minimumAfterRise: 1e7),
+        Self("cache_hits", "reads that find their Redis key", "keys_hits_total", minimumBeforeFall: 60),
+        Self("cache_misses", "reads that miss their Redis key", "keys_misses_total", minimumAfterRise: 300),
+        Self("expiries", "Redis keys that expire", "keys_expired_total", minimumBeforeFall: 60, minimumAfterRise: 300),
         Self(
             "invalidations",
             "invalidated keys of the category *",
             "key_category_invalidated_total",
             by: "category",
-            fallsFrom: 20,
-            risesTo: 300
+            minimumBeforeFall: 20,
+            minimumAfterRise: 300
         ),
     ]
 

@@ -9,7 +9,7 @@ package struct OutboxColumns: Equatable, Sendable {
     package var revision: UInt64
     /// A hash of the type and the revision of `created_at`, which shows whether a migration may have moved the row's
     /// time. For a time in whole seconds, it covers only the type.
-    package var ofTime: UInt32 = 0
+    package var createdAtVersion: UInt32 = 0
     /// The options of the sequence that makes the IDs, such as its type, and its file. Both are 0 if there is none.
     package var sequenceOptions: UInt32 = 0
     package var sequenceFile: UInt32 = 0
@@ -69,7 +69,9 @@ package struct OutboxCreation: Equatable, Sendable {
         let new = columns
         guard old.types != new.types || old.table == new.table && old.revision != new.revision else { return false }
         if let fingerprint, let other = earlier.fingerprint, fingerprint != other { return false }
-        guard old.ofTime != new.ofTime, !hasOriginalTime else { return microseconds == earlier.microseconds }
+        guard old.createdAtVersion != new.createdAtVersion, !hasOriginalTime else {
+            return microseconds == earlier.microseconds
+        }
         var precision = OutboxCreation.second
         while !microseconds.magnitude.isMultiple(of: precision) { precision /= 10 }
         let shift = (microseconds &- earlier.microseconds).magnitude
@@ -82,7 +84,7 @@ package struct OutboxCreation: Equatable, Sendable {
 
     func encode(into writer: inout ByteWriter) {
         writer.writeVarints(step, UInt64(bitPattern: microseconds), columns.table, columns.types, columns.revision)
-        writer.write(columns.ofTime)
+        writer.write(columns.createdAtVersion)
         writer.writeVarints(UInt64(columns.sequenceOptions), UInt64(columns.sequenceFile))
         writer.write(fingerprint ?? 0)
         writer.write(UInt8(isNew ? 1 : 0) | (hasOriginalTime ? 2 : 0))
@@ -96,7 +98,7 @@ package struct OutboxCreation: Equatable, Sendable {
             types: reader.readVarint(),
             revision: reader.readVarint()
         )
-        columns.ofTime = try reader.read()
+        columns.createdAtVersion = try reader.read()
         columns.sequenceOptions = UInt32(truncatingIfNeeded: try reader.readVarint())
         columns.sequenceFile = UInt32(truncatingIfNeeded: try reader.readVarint())
         let number: UInt64 = try reader.read()

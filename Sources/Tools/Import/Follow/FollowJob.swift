@@ -46,18 +46,18 @@ final class FollowReport {
 
     /// - Parameters:
     ///   - lag: in seconds.
-    ///   - isInPass: the export is still going through all keys, rather than only the changed ones.
-    func show(waiting: Int, lag: Double, isInPass: Bool, isEqual: Bool) {
+    ///   - isScanningAllKeys: the export is still going through all keys, rather than only the changed ones.
+    func show(waiting: Int, lag: Double, isScanningAllKeys: Bool, isEqual: Bool) {
         let milliseconds = Int(lag * 1000)
         if isJSON {
             return Output.line(
                 #"{"copied":\#(copied),"waiting":\#(waiting),"lag_ms":\#(milliseconds),"#
-                    + #""in_pass":\#(isInPass),"equal":\#(isEqual)}"#
+                    + #""in_pass":\#(isScanningAllKeys),"equal":\#(isEqual)}"#
             )
         }
         let text =
             "\(copied) keys copied, \(waiting) waiting, "
-            + (isInPass ? "going through all keys" : isEqual ? "equal" : "\(milliseconds) ms behind")
+            + (isScanningAllKeys ? "going through all keys" : isEqual ? "equal" : "\(milliseconds) ms behind")
         terminal.setFooter([String(text.prefix(Terminal.columns - 1))])
         if !terminal.isInteractive, ImportClock.now - lastLine >= 10 {
             lastLine = ImportClock.now

@@ -98,20 +98,25 @@ final class FollowRun {
         functions = dump
         try takeChanges()
         lastCheck = ImportClock.now
-        let isInPass = if case .complete = pass { false } else { true }
+        let isScanningAllKeys = if case .complete = pass { false } else { true }
         let isStandby = try source.isStandby()
         if !exchange(&wasStandby, with: isStandby), isStandby {
             report.note("the source is a standby, which may lag: follow the primary before you go back")
         }
-        let isQuiet = !isStandby && !isInPass && changed.count == 0 && lastCheck - lastChange >= 1
-        let isEqual = if isQuiet { try target.keyCounts() == withoutRecord(counts) } else { false }
-        report.show(waiting: changed.count, lag: changed.lag(at: lastCheck), isInPass: isInPass, isEqual: isEqual)
+        let isQuiet = !isStandby && !isScanningAllKeys && changed.count == 0 && lastCheck - lastChange >= 1
+        let isEqual = if isQuiet { try target.keyCounts() == withoutBookkeepingKey(counts) } else { false }
+        report.show(
+            waiting: changed.count,
+            lag: changed.lag(at: lastCheck),
+            isScanningAllKeys: isScanningAllKeys,
+            isEqual: isEqual
+        )
         return isEqual
     }
 
     /// Leaves the export's bookkeeping key (`GuardedWrites.record`) out of the source's key counts. The source has that
     /// key if it was imported from the target of an earlier export.
-    private func withoutRecord(_ counts: [Int: Int]) throws(FollowFailure) -> [Int: Int] {
+    private func withoutBookkeepingKey(_ counts: [Int: Int]) throws(FollowFailure) -> [Int: Int] {
         var counts = counts
         counts[0, default: 0] -= Int(try source.client.require("EXISTS", GuardedWrites.record).number ?? 0)
         return counts.filter { $0.value > 0 }

@@ -10,7 +10,7 @@ final class FollowTarget {
     /// The code of the libraries that the export has put there. Nil until then.
     private var libraries: Set<[UInt8]>?
     /// The number of the first batch that was sent after `libraries` were installed.
-    private var librariesNumber = 0
+    private var firstBatchAfterLibraries = 0
     private var copied = CopiedKeys()
     /// The number of the last batch of writes that was sent. Batches are numbered from 1.
     private var sent = 0
@@ -50,7 +50,7 @@ final class FollowTarget {
         if record?.number == sent { confirmWrites() }
         let found = try readLibraries()
         // A restart may lose libraries, with the writes that followed them, but only somebody else adds one.
-        let hasLibraries = record.map { $0.number >= librariesNumber } ?? false
+        let hasLibraries = record.map { $0.number >= firstBatchAfterLibraries } ?? false
         guard hasLibraries ? found == libraries ?? found : found.isSubset(of: libraries ?? found) else {
             throw conflict
         }
@@ -139,9 +139,9 @@ final class FollowTarget {
         try write(GuardedWrites())
         _ = try client.require([["FUNCTION", "RESTORE"].map { Array($0.utf8) } + [dump, Array("FLUSH".utf8)]])
         libraries = try readLibraries()
-        librariesNumber = sent + 1
-        // Stores `librariesNumber` in the server's record, so that `reconnect` can tell whether a restart has kept the
-        // libraries. An empty batch is stored only if its start is not `.unchanged`.
+        firstBatchAfterLibraries = sent + 1
+        // Stores `firstBatchAfterLibraries` in the server's record, so that `reconnect` can tell whether a restart has
+        // kept the libraries. An empty batch is stored only if its start is not `.unchanged`.
         try write(GuardedWrites(), .restarted)
     }
 

@@ -136,7 +136,7 @@ private struct InProcessNode: RestoreHost {
             configuration: configuration,
             node: name,
             live: LiveSettings(configuration),
-            showsBackup: true,
+            isBackupViewer: true,
             logger: Logger(label: name) { ThresholdLogHandler(label: $0, format: .text) }
         )
     }

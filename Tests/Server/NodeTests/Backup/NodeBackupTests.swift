@@ -16,7 +16,7 @@ private struct IdleHost: BackupHost {
     let configuration = ClusterConfiguration()
     var own = ClusterConfiguration.Node()
     let members: [String] = []
-    let showsBackup = false
+    let isBackupViewer = false
     let shards: Range<Int> = 0..<0
     let writer: LogWriter
     let heldLog: HeldLog

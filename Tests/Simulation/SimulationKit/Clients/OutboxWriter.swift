@@ -128,7 +128,7 @@ final class OutboxWriter: Client {
     /// Changes the type of `created_at`, which moves it to another time zone, and changes every digest.
     private func migrate() {
         (columns.types, columns.revision) = (columns.types + 1, columns.revision + 1)
-        columns.ofTime += 1
+        columns.createdAtVersion += 1
         let shift: Int64 = columns.types.isMultiple(of: 2) ? 3_600_000_000 : -3_600_000_000
         for row in table.indices {
             table[row].key.digest = Array(SimulatedLoop.digest(table[row].key.digest).prefix(16))
