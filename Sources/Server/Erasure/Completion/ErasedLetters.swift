@@ -46,8 +46,7 @@ struct ErasedLetters: Sendable {
                 records.append(ErasureRecord(room: room, scope: .messages(all), epochs: epochs))
             }
         }
-        // What a search has found is erased with at least two offsets: see `ErasureSweep`.
-        let asked: [ErasureRecord] = every.filter { ErasedLetters.offsetCount(of: $0) == 1 }
+        let asked: [ErasureRecord] = every.filter { ErasureKind(of: $0) == .singleMessage }
         let byOffset = ErasureFilter(asked)
         let state = PartitionState(partition: PartitionID(0))
         var times: [RoomName: Timestamp] = [:]
@@ -55,17 +54,12 @@ struct ErasedLetters: Sendable {
             times[record.room] = byOffset.messages(of: record.room, in: state).unknownBefore
         }
         singles = times
-        others = ErasureFilter(every.filter { ErasedLetters.offsetCount(of: $0) == nil })
+        others = ErasureFilter(every.filter { ErasureKind(of: $0) == .roomOrUser })
         empty = state
         self.ledgers = ledgers
         origins = ErasedOrigins(every + found)
         filter = ErasureFilter(records + found)
         version = sum
-    }
-
-    private static func offsetCount(of record: ErasureRecord) -> Int? {
-        guard case .messages(let offsets) = record.scope else { return nil }
-        return offsets.count
     }
 
     /// Whether some erasures have made way for newer ones.

@@ -38,12 +38,12 @@ package struct ErasureSweep {
         }
         previewed = records
         // The search misses a message that has expired since the log was rewritten for the user's erasure, although its
-        // bytes are still in the log. Another rewrite removes them. Erasing offset 0, which no message has, causes that
-        // rewrite in the partitions where the search has erased nothing.
+        // bytes are still in the log. Another rewrite removes them, and must be requested where the search has erased
+        // nothing.
         let map = PartitionMap(partitions: partitions)
         for partition in 0..<partitions where !isDryRun && !found.erasedIn.contains(partition) {
             let room = map.someRoom(in: PartitionID(UInt32(partition)), prefix: "searched-\(client.time)-")
-            try await erase([0], in: Hex.text(Array(room.bytes)), of: partition, &client)
+            try await requestRewrite(of: partition, recordedIn: room, &client)
         }
         return found.count
     }
@@ -67,7 +67,7 @@ package struct ErasureSweep {
             for partition in rewritten.sorted() where !isDryRun {
                 let mark = erased.mark(of: partition)
                 guard record != nil || !mark.isPresent else { continue }
-                try await erase([0], in: Hex.text(Array(mark.room.bytes)), of: partition, &client)
+                try await requestRewrite(of: partition, recordedIn: mark.room, &client)
             }
             return
         }
@@ -119,6 +119,13 @@ package struct ErasureSweep {
         return all
     }
 
+    /// Has the partition's log rewritten by erasing offset 0, which no message has.
+    private func requestRewrite(of partition: Int, recordedIn room: RoomName, _ client: inout ErasureClient)
+        async throws
+    {
+        try await erase([0], in: Hex.text(Array(room.bytes)), of: partition, &client)
+    }
+
     /// - Parameter room: in hexadecimal.
     private func erase(_ offsets: [UInt64], in room: String, of partition: Int, _ client: inout ErasureClient)
         async throws
@@ -128,11 +135,9 @@ package struct ErasureSweep {
         let isPlain = bytes.allSatisfy { (0x21...0x7E).contains($0) && !#"%&+#=?"<>\^`{|}[]"#.utf8.contains($0) }
         let name = isPlain ? "&room=" + String(decoding: bytes, as: UTF8.self) : "&room_hex=" + room
         for start in stride(from: 0, to: offsets.count, by: ErasureSweep.offsetsPerRequest) {
-            let list: [String] = offsets[start...].prefix(ErasureSweep.offsetsPerRequest).map { String($0) }
-            // The first offset is repeated so that the request always has several. A request for a single offset fails
-            // if the room has expired meanwhile, and `ErasedLetters` would take its record for a user's request rather
-            // than for the result of a search.
-            let query = "\(name)&offsets=\(list.joined(separator: ",")),\(list[0])"
+            let batch = ErasureKind.searchRequest(for: offsets[start...].prefix(ErasureSweep.offsetsPerRequest))
+            let list: [String] = batch.map { String($0) }
+            let query = "\(name)&offsets=\(list.joined(separator: ","))"
             _ = try await client.ask("erase", query, of: partition)
         }
     }
