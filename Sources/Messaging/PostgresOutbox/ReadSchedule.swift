@@ -21,7 +21,7 @@ struct ReadSchedule {
     private var state = State.waiting(until: .zero, ifWoken: .zero)
     /// Something has happened since the last read began that may give the next one work.
     private var isWoken = false
-    /// The reads in a row that have ended in a back-off without finishing a row.
+    /// How many consecutive reads have ended in a back-off without finishing any row of the table.
     private var retries = 0
     private var pace: PollPace
 

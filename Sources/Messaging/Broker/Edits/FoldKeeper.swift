@@ -3,8 +3,9 @@ import Primitives
 import Raft
 import Rooms
 
-/// Keeps a partition's folded messages complete and within their memory. It spills the least recently changed ones to
-/// the log, and folds the history that a room lacks.
+/// Maintains a partition's *folded* messages: those of editable rooms, with their changes applied. To keep them within
+/// their memory limit, it spills the least recently changed ones to the log. It also replays any retained history that
+/// is not folded yet.
 final class FoldKeeper {
     private enum Replaying {
         case idle
@@ -32,7 +33,7 @@ final class FoldKeeper {
     private var nextEviction = Instant.zero
     private var replaying = Replaying.idle
     private var nextReplay = Instant.zero
-    /// The last room for whose replay a client has had to wait. It is next.
+    /// The room to replay next, because a client is waiting for it. Only the latest such room is remembered.
     private var urgent: RoomName?
 
     init(_ owner: RoomOwner) {

@@ -1,8 +1,9 @@
 import PeerProtocol
 import Primitives
 
-/// The runs of nodes that an owner serves. Clients leave state in the partition: blocked commands, subscriptions, and
-/// the rows of connections. The owner asks the roll whether the run that such state came from has ended.
+/// An owner's list (*roll*) of the node processes (*runs*) whose clients it serves. Clients leave state in the
+/// partition: blocked commands, subscriptions, and their own rows in keyed rooms. The owner removes that state once the
+/// roll says that the clients' run has ended.
 ///
 /// Each ownership begins with an empty roll. A run joins it when its relay has registered with the owner. It ends when
 /// its node reports another run, or has had no link for the length of the lease. Runs from before a restore, a recovery

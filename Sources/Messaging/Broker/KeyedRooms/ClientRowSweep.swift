@@ -2,8 +2,8 @@ import Hubs
 import Primitives
 import Rooms
 
-/// One pass over the rooms in which each connection has a row, which removes the rows of ended runs. A client that
-/// leaves has its row removed by its node. This is for the clients of nodes that could not do that.
+/// Removes the rows that clients of ended runs have left in keyed rooms with `client_key = "client_id"`, in one pass
+/// over those rooms. A node normally removes a client's row when the client leaves, but cannot do so after a crash.
 struct ClientRowSweep {
     private static let rowsPerStep = 512
 

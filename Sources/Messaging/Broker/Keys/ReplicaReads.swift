@@ -25,7 +25,7 @@ final class ReplicaReads {
         let reads: [Read]
         /// Nil until the owner has answered.
         var index: LogIndex?
-        /// False once the owner has answered anything else.
+        /// False if the owner may have revealed a newer state since the question was sent (`noteAnswer`).
         var isLatest = true
     }
 
@@ -39,7 +39,7 @@ final class ReplicaReads {
     /// Oldest first.
     private var rounds: [Round] = []
     private var lastRound: UInt64 = 0
-    /// When the last complete round was asked. Nil if the owner has answered anything else since.
+    /// When the last complete round was asked. Nil if the owner may have revealed a newer state since (`noteAnswer`).
     private var currentAt: Instant?
     /// The last entry that clients have seen. A replica that was removed and added again may be behind it.
     private var shown: LogIndex = 0
@@ -151,7 +151,8 @@ final class ReplicaReads {
         for row in rounds.indices { rounds[row].isLatest = false }
     }
 
-    /// Another owner's log may have other indices, after a recovery or a promotion.
+    /// Forwards the waiting reads to the owner, and forgets all log indices: after a recovery or a promotion, they may
+    /// not match the new owner's log.
     func ownerChanged() {
         currentAt = nil
         shown = 0

@@ -7,7 +7,8 @@ import Raft
 /// It tells the shards only at ticks. By then, the Redis users and revocations (*records*) that earlier turns applied
 /// have been passed to the client edges. So a shard learns of a revocation before it may serve its clients again.
 final class ControlCatchUp {
-    /// Asks all nodes for their revisions of the records. Those of a majority include every confirmed change.
+    /// Asks all nodes for their revisions of the records. The newest revision among a majority's answers includes every
+    /// change that `RecordConfirmations` has confirmed.
     private struct Survey {
         let token: UInt64
         let begunAt: Instant

@@ -32,7 +32,7 @@ final class ChannelAudit: Sendable {
 
     func note(_ use: RESPActions.ChannelUse) {
         guard let (index, isAudited) = namespaces.withLock({ $0 }) else { return }
-        // Nobody can tell which rooms a pattern will match.
+        // Every pattern is recorded, because it may match an audited room.
         if !use.isPattern {
             guard let row = index.longestMatch(of: names.room(of: use.name).bytes), isAudited[row] else { return }
         }

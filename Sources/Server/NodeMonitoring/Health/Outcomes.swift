@@ -59,7 +59,8 @@ package struct Outcomes: Equatable, Sendable {
 
     var isEmpty: Bool { counts.isEmpty }
     var failed: UInt64 { RequestFailure.allCases.sum { self[.failed($0)] } }
-    /// The failures that another node might not have. Full disks, full memory and Redis are the same for all.
+    /// The failed requests that another node might have served. The other failures (a full disk, full memory, or a
+    /// refusal by the Redis of Redis mode) would happen through any node.
     package var unanswered: UInt64 { self[.failed(.noQuorum)] + self[.failed(.timeout)] }
 
     mutating func add(_ other: Outcomes) {
@@ -67,7 +68,8 @@ package struct Outcomes: Equatable, Sendable {
         hookFailures.merge(other.hookFailures) { $1 }
     }
 
-    /// A count that has fallen has started again from zero, after `CONFIG RESETSTAT`.
+    /// Returns how much each count has grown. A count that has fallen was reset by `CONFIG RESETSTAT`, so its whole
+    /// value is growth.
     func since(_ earlier: Outcomes) -> Outcomes {
         var growth = counts
         for (kind, count) in counts where count >= earlier[kind] { growth[kind] = count - earlier[kind] }

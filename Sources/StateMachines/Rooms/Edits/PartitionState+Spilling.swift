@@ -6,7 +6,7 @@ extension PartitionState {
     /// Below this format, a partition drops the folded messages that do not fit into memory.
     package var canSpill: Bool { format >= PartitionFormat.spill }
 
-    /// False if every change can be decided from memory.
+    /// True if changing a message may require reading the log, because a message is spilled or not folded yet.
     package var mayNeedLoading: Bool { folds.logStart != nil || folds.firstIncomplete != nil }
 
     /// About how many bytes a `LogSweep` of the whole log would copy to the log's end: the retained messages and the
@@ -33,8 +33,8 @@ extension PartitionState {
         roomVisits += record.messages.count / 4
     }
 
-    /// Marks the part of the room's history that has no folded messages as unfolded, so that the owner folds it with a
-    /// `FoldReplay`.
+    /// Asks for a `FoldReplay` of the retained history that the room's folded messages do not cover, such as the
+    /// messages from before the room became editable.
     mutating func reopenFold(of slot: Int) {
         guard canSpill, case .some = rooms[slot].policy.edits else { return }
         let first = rooms[slot].first
@@ -49,7 +49,9 @@ extension PartitionState {
         /// The message is in memory. If the owner has already proposed to evict this version, the change must wait,
         /// because the body will have left memory by the time the change is applied.
         case resident(version: UInt64)
+        /// The message is spilled, so the owner must read its body from the log.
         case body(SpillPlace, version: UInt64)
+        /// The message is not folded yet, so the change must wait for the room's `FoldReplay`.
         case replay
     }
 
@@ -86,7 +88,6 @@ extension PartitionState {
 
     /// Returns those messages of `record` whose current bodies are still the copies in that record, with the bodies
     /// loaded. A sweep must move these before it drops the record.
-    ///
     ///
     /// - Parameter data: the bytes of the log entry that contains `record`.
     func currentMessages(of record: SpillRecord, in data: [UInt8]) throws(DecodeError) -> [FoldedMessage] {

@@ -7,7 +7,7 @@ final class FollowTarget {
     private let script: [UInt8]
     /// The server's `evicted_keys` when the connection was made.
     private var evictions = ""
-    /// The code of the libraries that the export has put there. Nil until then.
+    /// The code of the Redis function libraries that the export has installed on the server. Nil until then.
     private var libraries: Set<[UInt8]>?
     /// The number of the first batch that was sent after `libraries` were installed.
     private var firstBatchAfterLibraries = 0
@@ -49,7 +49,8 @@ final class FollowTarget {
         let record = try client.require("GET", GuardedWrites.record).text.flatMap { GuardedWrites.parse(record: $0) }
         if record?.number == sent { confirmWrites() }
         let found = try readLibraries()
-        // A restart may lose libraries, with the writes that followed them, but only somebody else adds one.
+        // Libraries may be missing only if a restart has also lost the batches that were sent after them. A restart
+        // never adds a library, so an unknown one means that somebody else has written.
         let hasLibraries = record.map { $0.number >= firstBatchAfterLibraries } ?? false
         guard hasLibraries ? found == libraries ?? found : found.isSubset(of: libraries ?? found) else {
             throw conflict
@@ -117,7 +118,7 @@ final class FollowTarget {
         )
     }
 
-    /// Looks for the changes that `write` cannot notice.
+    /// Fails if the server has evicted keys, or its libraries have changed. The script of `write` notices neither.
     func check() throws(FollowFailure) {
         try checkEvictions()
         guard let libraries else { return }
