@@ -36,7 +36,8 @@ package final class AuditTrail: Sendable {
         do throws(NodeError) {
             if admin.auditsDenials { denials = try open(".denials", true) }
         } catch {
-            // This file is on by default, so a node that may write only the others must still start.
+            // Not fatal: denials are audited by default, so the operator may have made only the other audit files
+            // writable.
             logger.error("denials are not audited: \(error); create the file, or set admin.audit_denials = false")
         }
         self.denials = denials

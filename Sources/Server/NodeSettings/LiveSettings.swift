@@ -13,7 +13,7 @@ package final class LiveSettings: Sendable {
         package var obstacle: String?
     }
 
-    /// What a running node reads again.
+    /// The things that a node can reload while it runs. Failed reloads are recorded for each separately.
     package enum Subject: String, CaseIterable, Sendable {
         case configuration
         case clientCertificates = "certificates for clients"
@@ -88,6 +88,7 @@ package final class LiveSettings: Sendable {
         follow { _, file in try part(file) }
     }
 
+    /// Registers `part` to be called at every reload. Unlike `add`, it marks no further settings as reloadable.
     package func follow(_ part: @escaping RunningPart) {
         let missed = state.withLock { state -> (running: ClusterConfiguration, file: ClusterConfiguration)? in
             state.parts.append(part)

@@ -19,7 +19,8 @@ package struct OutboxExchanges {
     private var seesSessions: Bool?
     /// Whether the role may read the table's system columns. Nil until that was asked, and after an error.
     private var seesVersions: Bool?
-    /// A rule or a trigger can make a DELETE report no rows, although it works.
+    /// Whether a DELETE has ever reported a deleted row. Until then, its count is not trusted: a rule or a trigger can
+    /// make a DELETE that works report no rows.
     private var countsDeletions = false
 
     package init(_ sql: OutboxSQL) { self.sql = sql }
@@ -89,8 +90,9 @@ package struct OutboxExchanges {
         let ofRevision = UInt32(truncatingIfNeeded: OutboxSQL.hash(versions.joined(separator: ",")))
         page.columns = columns
         for index in page.rows.indices {
-            // A changed `createdAtVersion` lets a row match an earlier one that is a time zone apart. Whole seconds can
-            // match by chance, so for them only a new type counts: a mere GRANT changes the revision too.
+            // A change of `createdAtVersion` signals a migration, after which a row may match a published one although
+            // their times are a time zone apart. Times in whole seconds can be that far apart by chance, so their
+            // version covers only the column's type, and not its revision, which even a GRANT changes.
             let isWhole = page.rows[index].creation?.microseconds.isMultiple(of: 1_000_000) == true
             columns.createdAtVersion = isWhole ? ofType : ofRevision
             page.rows[index].creation?.columns = columns

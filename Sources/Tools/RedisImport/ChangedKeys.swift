@@ -8,7 +8,7 @@ package struct ChangedKeys {
     private static let largeBytes = 1 << 20
     private static let batchBytes = 4 << 20
     private static let batchKeys = 512
-    /// A large key takes at most a fifth of the time.
+    /// A large key rests this many times as long as its copy took, so it uses at most a fifth of the export's time.
     private static let restFactor = 4.0
 
     private var queue: Deque<[UInt8]> = []

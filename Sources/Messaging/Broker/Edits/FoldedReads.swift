@@ -10,7 +10,7 @@ final class FoldedReads {
     private struct Waiting {
         let request: FetchRequest
         let node: NodeID
-        /// By then, the relay has asked again.
+        /// The read is dropped at this time, because the relay will have sent its request again.
         let deadline: Instant
     }
 

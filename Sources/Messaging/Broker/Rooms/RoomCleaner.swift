@@ -23,7 +23,8 @@ final class RoomCleaner {
 
     // MARK: Expiry
 
-    /// Whether a command names the rooms to expire. At lower feature levels, one command expires all that are due.
+    /// Whether expiry is split into commands that each list a limited number of rooms. At lower feature levels, one
+    /// command expires all rooms that are due.
     var expiresInSteps: Bool { context.control.featureLevel >= FeatureLevel.pacedExpiry }
 
     /// Call it at every tick.

@@ -49,7 +49,8 @@ struct ErasureSearch: Sendable {
     /// A page ends after about this time, or with about this many bytes.
     private static let pageTime = Interval.milliseconds(500)
     private static let pageBytes = 64 << 10
-    /// How many of a room's oldest messages tell whether it has been a `dead_letter_room`.
+    /// How many of a room's oldest messages are checked for dead letters, in case the room was once a
+    /// `dead_letter_room`. If there are none, the search for copies skips the room.
     private static let sample = 16
 
     /// About how much of the log is read for the sample of one room.
@@ -196,7 +197,8 @@ struct ErasureSearch: Sendable {
         return page
     }
 
-    /// Also true for a marker, because a room's oldest dead letters may be erased already.
+    /// Whether this is a dead letter, or may be the marker that erasure has left in place of one. Markers count because
+    /// a room's oldest dead letters may be erased already, while later ones remain.
     private static func mayHaveBeenLetter(_ publication: Publication) -> Bool {
         if MessageBody.isChange(publication.body), publication.mayBeMarker { return true }
         return ErasureAnswer.Letter(publication, isInLetterRoom: false) != nil

@@ -14,10 +14,11 @@ import RESP
 final class KeySampler: Sendable {
     private typealias Command = (database: Int, words: [[UInt8]])
 
+    /// The values of an alert's `kind` label for which a sample is taken.
     private static let kinds = [
         "redis_workers", "redis_commands", "cache_hits", "cache_misses", "expiries", "keys", "keys_memory",
     ]
-    /// The lookups count as hits, so they are few and rare.
+    /// Samples are small and rare, because their lookups inflate the metric of cache hits.
     private static let lookupsMax = 30
     private static let interval = Interval.seconds(120)
     private static let shownMax = 3

@@ -232,6 +232,7 @@ package struct NodeCauses {
 
     // MARK: Settings
 
+    /// Warns when the cluster's Redis users or token revocations (`ClusterRecords`) are near their limits.
     package func records(_ usage: RecordUsage) -> [Cause] {
         [
             (usage.users, "1 MiB for Redis users, which revocations share below feature level 6"),

@@ -66,7 +66,7 @@ package struct TrafficJudge: Sendable {
         }
         let wasReset = samples.last?.values.contains { $0.key.measure.isRate && $0.value > values[$0.key] ?? 0 }
         let owned = ["partitions_owned", "ownerships_won_total"].flatMap { read($0, nil) }.map(\.value)
-        // Traffic is meant to move with a drain, and with the ownership of partitions.
+        // Starts over after a drain or a change of owners, because both move traffic between nodes without any fault.
         if !isReady || wasReset == true || owned != ownerships { self = TrafficJudge() }
         ownerships = owned
         samples.removeAll { $0.uptime < uptime - TrafficJudge.memory }

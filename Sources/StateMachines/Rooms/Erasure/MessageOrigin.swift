@@ -37,8 +37,8 @@ package struct MessageOrigin: Equatable, Sendable {
 
     /// The origin for a copy of a publication. It includes that of the publication, which may be a copy itself.
     ///
-    /// Nil for a removal without content, so that erasure leaves its copy alone. The removal may stand for an erased
-    /// message (`Publication.marker`), and the copy's receiver still has to learn of it.
+    /// Nil for a removal without content, so that erasure leaves its copy alone. Erasure replaces a message with such a
+    /// removal (`Publication.marker`), and readers of the copy still need to learn that the message is gone.
     ///
     /// - Parameter epoch: the room's current one.
     package init?(copying publication: Publication, of room: RoomName, epoch: UInt64) {
