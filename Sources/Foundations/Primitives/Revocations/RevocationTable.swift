@@ -112,7 +112,7 @@ package struct RevocationTable: Equatable, Sendable {
 
     /// The leaves in which a table differs from a copy of it. Some are left out if they exceed the size limit.
     package struct Patch: Equatable, Sendable {
-        /// That of the whole table.
+        /// The digest of the whole original table. The copy uses it to tell whether this patch is complete.
         fileprivate var digest: UInt64
         fileprivate var leaves: [Int: RevocationLeaf] = [:]
 

@@ -31,7 +31,7 @@ final class OwnerHandover {
         self.owner = owner
         self.target = target
         context = owner.context
-        // Relays resume by themselves after twice this time.
+        // A paused relay starts sending again after `degradedAfter`, so wait for at most half of that time.
         deadline = context.now + Interval(nanoseconds: context.settings.degradedAfter.nanoseconds / 2)
     }
 

@@ -11,7 +11,7 @@ import Rooms
 final class CommandIntake {
     private struct Waiting {
         let message: PublishStream
-        /// Its first command that has not been gathered.
+        /// The index of the first command of `message` that is not yet *gathered*: added to an entry of the owner.
         var next = 0
         /// When its changes stop waiting for a `FoldReplay` of their room's history, which can take long.
         let deadline: Instant
@@ -20,7 +20,7 @@ final class CommandIntake {
 
     private enum Step {
         case gather(with: LoadedMessage?)
-        /// For entries to be applied.
+        /// The change has to wait until an eviction, a replay or an earlier load of its message has been applied.
         case wait
         case read(SpillPlace)
     }
@@ -197,7 +197,8 @@ final class CommandIntake {
     private func gather(_ numbers: Range<Int>, of message: PublishStream) {
         let commands = message.commands
         let limit = context.settings.batchBytes
-        // The entry stays in memory until it is flushed, and would waste up to half of a buffer that grew by doubling.
+        // Size the entry's buffer in advance. A buffer that grew by doubling could be half empty, and the log keeps it
+        // in memory until the entry is flushed.
         var left = numbers.reduce(8) { $0 + commands[$1].count + CommandIntake.publishOverhead }
         var next = numbers.lowerBound
         while next < numbers.upperBound, owner.acceptsWrites {

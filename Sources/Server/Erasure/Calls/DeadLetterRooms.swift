@@ -42,7 +42,8 @@ package struct DeadLetterRooms: Sendable {
     func letter(_ publication: Publication, in room: RoomName) -> ErasureAnswer.Letter? {
         let recognized = letterByContent(publication, in: room)
         guard let origin = MessageBody.origin(of: publication.body), origin.isOfCopy else { return recognized }
-        // Keep what was recognized by content: this may be a copy of an older copy that had no origin.
+        // The origin may be incomplete: if the publication copies an older copy that had no origin, only the content
+        // names the original message. So add the origin to `recognized` instead of replacing it.
         var letter =
             recognized
             ?? ErasureAnswer.Letter(offset: publication.messageOffset, timestamp: publication.timestamp, outline: "{}")
@@ -100,8 +101,8 @@ extension ErasureAnswer.Letter {
         else { return nil }
         let hasForm: Bool = ["attempts", "cause", "pub"].allSatisfy { (name: String) -> Bool in letter.has(name) }
         guard isInLetterRoom || hasForm && body.sender == nil else { return nil }
-        // A dead letter of a removal without content has nothing to erase. It must stay, because its receiver has yet
-        // to learn of the removal, which may stand for an erased message.
+        // Keep a dead letter that only reports a removal: it has no content to erase. Erasure itself replaces messages
+        // with such removals, and the letter's reader still has to learn that the message is gone.
         let copy: JSONMembers = letter.object("pub") ?? letter
         let isRemoval: Bool = copy.isTrue("removed") || copy.object("change")?.string("kind") == "remove"
         let hasContent: Bool = ["data", "b64data", "info"].contains { (name: String) -> Bool in copy.has(name) }

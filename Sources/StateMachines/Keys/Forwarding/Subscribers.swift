@@ -73,7 +73,7 @@ package struct SubscriberChanges: Equatable, Sendable {
 /// replicated list, and not from the rooms. Since feature level 6.
 package struct Subscribers: Sendable {
     private var byRelay: [UInt64: Set<Subscribed>] = [:]
-    /// How many relays list each of them.
+    /// For each channel or pattern, the number of relays that list it.
     private var counts: [Subscribed: Int] = [:]
     private var patterns: Set<Glob> = []
 

@@ -19,7 +19,7 @@ package struct FoldReplay: Sendable {
     private var pass = Pass.survey
     /// The version of each changed message, by the message's offset. The first pass fills it.
     private var versions: [UInt64: UInt64] = [:]
-    /// The messages that have further changes.
+    /// The partly folded messages, by offset: the second pass has not reached their last change yet.
     private var open: [UInt64: FoldedMessage] = [:]
 
     /// Nil if the room lacks nothing.
@@ -31,7 +31,8 @@ package struct FoldReplay: Sendable {
         unfolded = offsets
     }
 
-    /// Whether it can go on. Ask when its records are applied. The state is `inout` because that saves a copy.
+    /// Whether the replay still matches the room, and so can continue. Call it only once the records that `consume` has
+    /// returned are applied. The state is `inout` because that saves a copy.
     package func isCurrent(in state: inout PartitionState) -> Bool {
         state.unfoldedOffsets(of: room) == unfolded && state.head(of: room).epoch == epoch
             && !state.erasures.mayConcern(room, after: erasures)
@@ -68,7 +69,8 @@ package struct FoldReplay: Sendable {
         return records
     }
 
-    /// Returns the publication's message if this is its last change.
+    /// Starts a message with the publication, or applies the publication to the message that it changes. Returns that
+    /// message if no later change to it follows.
     private mutating func fold(_ publication: Publication) -> FoldedMessage? {
         let offset = MessageBody.isChange(publication.body) ? publication.messageOffset : publication.offset
         var message: FoldedMessage

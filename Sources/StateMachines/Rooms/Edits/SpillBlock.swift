@@ -69,7 +69,7 @@ struct SpillBlock: Sendable {
         packed.replaceSubrange(bytes, with: writer.bytes)
     }
 
-    /// The same entry has another index in a standby's log.
+    /// Points the block at its entry's index in this log. Needed on a standby, whose indexes differ from the primary's.
     mutating func renumberEntry(_ local: (LogIndex) -> LogIndex) { base.entry = local(base.entry) }
 
     func encode(into writer: inout ByteWriter) {

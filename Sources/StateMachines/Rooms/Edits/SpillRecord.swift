@@ -1,7 +1,7 @@
 import Primitives
 
-/// The command that writes whole folded messages of one room to the log, where they become a `SpillBlock`.
-/// Since feature level 6.
+/// The command that *spills* folded messages (messages with their changes applied) of one room: it writes them to the
+/// log, so that replicas keep only a `SpillBlock` in memory, which says where the bodies are. Since feature level 6.
 package struct SpillRecord: Sendable {
     enum Purpose: Sendable {
         /// Frees memory: the messages are the room's oldest resident ones.
@@ -112,7 +112,7 @@ package struct LoadedMessage: Sendable {
         self.body = body
     }
 
-    /// A change and its message share a log entry.
+    /// Whether `change` and the message that it changes fit into one log entry, which they have to share.
     static func fits(messageBytes: Int, beside change: PublishCommand) -> Bool {
         messageBytes + change.body.count + 2 * change.room.count + 256 <= RoomEntryWriter.commandBytesMax
     }

@@ -3,9 +3,9 @@ import Primitives
 /// Tells from the records of erasures which copies have to be erased too.
 package struct ErasedOrigins: Sendable {
     private struct Room {
-        /// By offset: the epochs in which that offset was erased. A position is never reused, so its copies match
-        /// whenever they were made. That includes a dead letter from a delivery that was still under way during the
-        /// erasure.
+        /// By offset: the epochs in which that offset was erased. An epoch and an offset never name a second message,
+        /// so no time is compared. Even a copy made after the erasure is erased, such as a dead letter from a delivery
+        /// that was still under way.
         var epochs: [UInt64: Set<UInt64>] = [:]
         /// The time of the last erasure of some messages, and of the last erasure of all.
         var someBefore: Timestamp = 0

@@ -42,7 +42,8 @@ extension BlockingRedisClient {
         return Dictionary(uniqueKeysWithValues: databases.filter { $0.1 > 0 }.map { ($0.0, $0.1) })
     }
 
-    /// Reads keys, except the export's record. Those that do not exist have no dump.
+    /// Returns each key's `DUMP` and expiry time. The dump is nil if the key does not exist. Skips `vencejo:export`,
+    /// the key in which the export keeps its own state.
     func dumps(of keys: [[UInt8]], in database: Int) throws(FollowFailure)
         -> [(key: [UInt8], dump: [UInt8]?, deadline: Int64?)]
     {

@@ -9,7 +9,8 @@ struct ReceivedMessages {
         /// Send this whole message as an edit. Its new tags fail the filter, but the subscriber may have it from
         /// before. A subscriber applies an edit to a message that it has, and ignores any other.
         case passAsEdit
-        /// New tags make a message pass that the subscriber may lack. It has to read folded messages again from here.
+        /// The change gives a message new tags that pass the filter, but the subscriber may lack that message. To get
+        /// the whole message, the subscriber has to read folded messages again from this offset.
         case refold
     }
 
@@ -24,7 +25,7 @@ struct ReceivedMessages {
     init(unknownThrough: UInt64) { self.unknownThrough = unknownThrough }
 
     /// - Parameters:
-    ///   - change: that of the publication at `offset`.
+    ///   - change: the change that the publication at `offset` carries. Nil for an ordinary message.
     ///   - matches: whether the publication's own tags pass the filter.
     mutating func judge(_ change: MessageChange?, at offset: UInt64, matches: Bool) -> Verdict {
         let message = change?.message ?? offset
