@@ -3,7 +3,8 @@ import Keys
 import Primitives
 import Rooms
 
-/// Tells the relays of all key partitions what this shard's hub has subscribers for. See `Subscribers`.
+/// Tells the relays of all key partitions which channels and patterns have subscribers in this shard's hub. A key
+/// partition needs that list to give the result of a script's PUBLISH. See `Subscribers`.
 ///
 /// It reports a few times a second, in the background. A subscribe therefore never waits for a key partition, and a
 /// subscription that ends between two reports causes no write there.
@@ -30,7 +31,8 @@ final class SubscriberCensus {
         let hub = context.hub.subscribed
         let changed = hub.takeChanges()
         guard !changed.isEmpty else { return }
-        // The gap between the two limits keeps a hub at the limit from sending its whole list again and again.
+        // A crowded hub lists its subscriptions again only at half of `limit`. Otherwise, a hub that hovers around
+        // `limit` would send its whole list again and again.
         let wasCrowded = reported.contains(.everything)
         let isCrowded = hub.count > (wasCrowded ? limit / 2 : limit)
         var wanted: [Subscribed: Bool] = [:]
@@ -96,7 +98,7 @@ struct NodeSubscribers {
     /// The partition may have forgotten earlier reports, or lost them with an owner.
     mutating func startOver() { needsReplacement = hasReported }
 
-    /// Each element fits into a batch.
+    /// Returns what the partition has yet to learn, split into reports of about `batchBytes`, one for each `KeyBatch`.
     mutating func takeReports() -> [SubscriberChanges] {
         var reports = [SubscriberChanges()]
         reports[0].isReplacement = needsReplacement

@@ -27,11 +27,13 @@ final class CursorKeeper {
 
     // MARK: Writing
 
-    /// - Parameter node: that of the relay, which may ask for a receipt.
+    /// - Parameter node: the node whose relay sent the updates. The relay may later ask for a *receipt*, which confirms
+    ///   that they are applied.
     func receive(_ message: [CursorUpdate], from node: NodeID? = nil) {
         guard owner.acceptsWrites else { return }
         starts.noteApplied(owner.withState { $0.applied })
-        // A start is the first position of a new consumer. A second one could skip unacknowledged messages.
+        // A *start* creates a new consumer's cursor, at the position where it subscribes. Only the first start counts,
+        // because a later one could move the cursor past unacknowledged messages.
         let start = CursorStarts.start(in: message)
         if let start, hasCursor(for: start) || starts.isCreating(start) { return }
         let updates = start.map { [$0] } ?? message

@@ -41,7 +41,7 @@ package final class ConsumerWatch: Sendable {
         }
     }
 
-    /// Takes one partition per turn of a shard.
+    /// Finds the consumers that lag. Each partition is read in a separate call, so that no shard is blocked for long.
     private func survey(
         _ probes: [ShardProbe],
         partitions: Int

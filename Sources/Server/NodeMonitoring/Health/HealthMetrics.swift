@@ -106,9 +106,9 @@ package struct RecordUsage {
 
 /// How near the keys are to the two limits at which writes are refused.
 package struct KeyMemory {
-    /// See `BrokerStatus.Keys.limitUsage`.
+    /// The share of `maxmemory` in use. See `BrokerStatus.Keys.limitUsage`.
     var ofSetting: Double
-    /// See `MemoryWatch.usage`.
+    /// The keys' size as a share of the most that the node's memory can hold. See `MemoryWatch.usage`.
     var ofNode: Double
 
     package init(ofSetting: Double, ofNode: Double) {

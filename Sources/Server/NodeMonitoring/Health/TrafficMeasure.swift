@@ -41,10 +41,10 @@ struct TrafficMeasure: Sendable {
         return measure
     }
 
-    /// Counters are taken per minute.
+    /// Whether the metrics are counters, which are judged by their increase per minute instead of by their value.
     var isRate: Bool { metrics[0].hasSuffix("_total") || metrics[0].hasSuffix("_count") }
 
-    /// The kinds whose change the node's busiest room may explain.
+    /// The names of the measures that one busy room can change. An alert on one makes `BusyRoomWatch` find that room.
     static let ofRooms = ["publishes", "deliveries", "client_bytes"]
 
     /// Whether to judge this value of `label`. The close codes 1000 and 1001 are left out, because they are no errors.

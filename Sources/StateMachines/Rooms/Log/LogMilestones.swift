@@ -2,9 +2,12 @@ import DequeModule
 import Primitives
 
 /// Measures a partition's log without reading it. About every 256 KiB, a milestone records how many bytes were written
-/// before an entry. Each entry to which messages were moved has one too, because a sweep needs the time of that entry.
+/// before an entry.
 ///
-/// It is part of the replicated state.
+/// An entry also gets a milestone if a `LogSweep` or a takeover has moved old messages into it. Those messages keep
+/// their original times, so a sweep that starts at the entry takes the partition's clock from the milestone.
+///
+/// The milestones are part of the replicated state.
 struct LogMilestones: Sendable {
     private struct Milestone: Sendable {
         var index: LogIndex
@@ -55,7 +58,7 @@ struct LogMilestones: Sendable {
         while milestones.count > 1, milestones[1].index <= floor { milestones.removeFirst() }
     }
 
-    /// The entries are now at other indexes of another log.
+    /// Translates the indexes of the primary's log into those of a standby's, which installs the primary's snapshot.
     mutating func renumberEntries(_ newIndex: (LogIndex) -> LogIndex) {
         for row in milestones.indices { milestones[row].index = newIndex(milestones[row].index) }
     }

@@ -12,8 +12,8 @@ package enum PartitionFormat {
     package static let identity: UInt8 = 5
     /// From this format on, rooms have a `StreamState`. A partition adopts it with its first `StreamCommand`.
     static let stream: UInt8 = 6
-    /// From this format on, the state has `ForwardedMessages`. It also accepts a relay's next command when earlier,
-    /// answered ones were lost with a majority of the disks.
+    /// From this format on, the state has `ForwardedMessages`. The partition also accepts a gap in a relay's sequence
+    /// numbers if the relay has had answers to the missing commands, which were then lost with a majority of the disks.
     static let forward: UInt8 = 7
     /// From this format on, the state has `FoldedRooms`. A partition adopts it with its first editable namespace.
     static let edit: UInt8 = 8
@@ -29,7 +29,8 @@ package enum PartitionFormat {
     /// From this format on, the `ErasureLedger` has the stages of erasures. A partition adopts it when it first
     /// rewrites its log for an erasure, or records a stage.
     package static let finish: UInt8 = 13
-    /// From this format on, folded messages can be spilled. The owner of a partition with editable rooms adopts it.
+    /// From this format on, folded messages can be *spilled*: moved from memory into the log. A partition with editable
+    /// rooms adopts it at the owner's command, once the cluster's feature level allows spilling.
     package static let spill: UInt8 = 14
     /// From this format on, the state has `roomsWithCopies`. A partition adopts it when it first stores a copy of
     /// another message, such as a dead letter.

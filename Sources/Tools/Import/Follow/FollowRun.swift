@@ -27,7 +27,7 @@ final class FollowRun {
     private var source: FollowSource
     private var pass = Pass.complete
     private var changed = ChangedKeys()
-    /// Those that have had keys on either side.
+    /// The numbers of the databases that have had keys in the source or the target.
     private var databases: Set<Int> = []
     private var functions: [UInt8]?
     private var lastChange = ImportClock.now
@@ -69,7 +69,8 @@ final class FollowRun {
         try takeChanges()
         let start = ImportClock.now
         let keys = changed.take(at: start)
-        // Asked after the changes were heard, so that their databases are known.
+        // A change names its key, but not its database. Counting after `takeChanges` ensures that `databases` includes
+        // a database whose first key is among these changes.
         let counts = try source.client.keyCounts()
         databases.formUnion(counts.keys)
         // The write is sent even without keys, because it also checks that no other client has written to the target.
