@@ -20,8 +20,8 @@ struct OutboxLane {
         case forgotten
         case upTo(id: Int64)
 
-        /// A former reader may have left receipts of any row, so they are forgotten only when the table is empty. The
-        /// *floor*, the table's lowest id, is then `.max`.
+        /// A former reader may have left receipts of any row, so they must stay until the table is empty. This id is
+        /// below the *floor* (the table's lowest id) only then, because an empty table's floor is `.max`.
         static let unknown = Receipts.upTo(id: .max - 1)
     }
 
@@ -40,8 +40,8 @@ struct OutboxLane {
     private(set) var steps: UInt64 = 0
 
     private var claim = Claim.missing
-    /// The most steps of one batch. A timeout lowers it to one, and each other answer raises it by one. Steps that have
-    /// timed out are still queued, so repeating all of them would keep a slow partition overloaded forever.
+    /// How many steps a batch may send. A timeout sets the limit to one; any other answer raises it by one. Steps that
+    /// have timed out are still queued, so repeating all of them would keep a slow partition overloaded forever.
     private var stepLimit = UInt64(UInt32.max)
     /// The batch that follows a refusal for a full disk. It sends only steps that free space, which would otherwise
     /// wait forever behind the refused step.

@@ -1,7 +1,7 @@
 import Primitives
 
-/// The rows of an outbox that have been carried out and are still in the table. Each read first deletes some of them,
-/// and skips the others.
+/// The rows of an outbox whose API calls are done, but which are still in the table. Each time the reader fetches rows,
+/// it first deletes some of these, and leaves the others out of the result.
 ///
 /// Complications:
 /// - With `wait_for_standby`, a row is kept until the standby has its messages. The standby is asked about all kept

@@ -1,7 +1,8 @@
-/// What a node runs with: the file of its start, and those parts of later files that need no restart.
+/// The configuration in force on a node: the file as read at startup, with the reloaded changes that need no restart.
 ///
-/// The application's settings depend on each other, so they are taken together or not at all. Secrets and certificates
-/// are left out, because their components follow the file themselves.
+/// The *application's settings* (namespaces, webhooks and the others in `adoptingApplication`) depend on each other, so
+/// a reload takes all of them or none. Secrets and certificates are left out, because their components follow the file
+/// themselves.
 package struct RunningConfiguration: Sendable {
     private static let applicationTables = ["namespace", "webhook", "pusher_app", "key_category", "postgres_outbox"]
 
@@ -65,7 +66,7 @@ extension ClusterConfiguration {
         }
         running.keyCategories = new.keyCategories
         running.postgresOutboxes = new.postgresOutboxes
-        // Clients were told the interval of the standard profile when they connected.
+        // The standard profile keeps its startup values, because clients were told its interval when they connected.
         let standard = heartbeats.first { $0.name == HeartbeatProfile.standard.name } ?? .standard
         running.heartbeats = new.heartbeats.map { $0.name == standard.name ? standard : $0 }
         running.gateway.rpcURL = new.gateway.rpcURL

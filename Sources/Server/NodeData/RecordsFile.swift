@@ -66,8 +66,8 @@ package struct RecordsFile {
             return (RecordsFile.changesName, writer.bytes)
         }
         records.encode(into: &writer)
-        // The next write must replace the old changes file. A cluster that has lost changes reuses revision numbers, so
-        // that file could otherwise match the new base revision, and be applied at the next start.
+        // The next write must replace the old changes file. Otherwise the next start could apply that file, if its base
+        // revision equals the new one: a cluster reuses revision numbers after it has lost committed writes.
         isSaved = !hasChangesFile
         base = (records.revision, writer.count)
         changed = [:]

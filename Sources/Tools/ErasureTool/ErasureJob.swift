@@ -139,7 +139,8 @@ package struct ErasureJob {
 
     // MARK: Erasing
 
-    /// Returns the erasure in a form that recognizes its dead letters.
+    /// Erases the subject. Returns a record of the erasure, with which `ErasureSweep.eraseLetters` finds the dead
+    /// letters of the erased messages.
     private func erase(
         _ subject: Subject,
         partitions: Int,

@@ -83,8 +83,8 @@ package struct GuardedWrites {
         return (String(words[0]), number)
     }
 
-    /// - Parameter commands: the names of the target's commands that write. Those for functions do not count, because a
-    ///   script cannot call them.
+    /// - Parameter commands: the names of the target's commands that write. The `FUNCTION` commands are left out,
+    ///   because a script cannot call them.
     package static func script(writing commands: [String]) -> [UInt8] {
         let names = commands.filter { name in
             !name.hasPrefix("function") && name.utf8.allSatisfy { $0 > 32 && $0 != UInt8(ascii: "]") }

@@ -8,8 +8,9 @@ struct FoldWrites {
     enum Subject {
         /// The room's messages up to this version are about to leave memory.
         case eviction(RoomName, lastVersion: UInt64)
-        /// A change with the loaded body of its message.
+        /// A change to a spilled message. The message's body was read from the log, and is written with the change.
         case load(ChangedMessage)
+        /// A spill record from a `FoldReplay`, which folds the part of a room's history that is not folded yet.
         case replay
     }
 

@@ -24,7 +24,7 @@ final class AbsenceHold {
     private var heldSince: Instant?
     private var messages: [HubMessage] = []
     private var bytes = 0
-    /// How many peers were heard when that was last counted.
+    /// How many peers were up and not suspected at the last call of `beginIfBack`.
     private var heard = 0
 
     init(_ context: ShardContext) {
@@ -72,9 +72,9 @@ final class AbsenceHold {
 
     private var isInTouch: Bool { context.control.isFounded && (heard + 1) * 2 > context.control.members.count }
 
-    /// Begins a hold if the node is back from an absence. One more link is enough for that, because the first link may
-    /// already bring messages. If the process was paused during a hold, the hold starts over, because the records may
-    /// have changed since the other nodes answered.
+    /// Begins a hold if the node is back from an absence. It is back as soon as it hears more peers than before, even
+    /// without a majority, because the first link may already bring messages. If the process was paused during a hold,
+    /// the hold starts over, because the records may have changed since the other nodes answered.
     private func beginIfBack() {
         let before = exchange(&heard, with: context.peers.count { $0.isUp && !$0.isSuspected })
         guard isBehind, context.control.members.count > 1,

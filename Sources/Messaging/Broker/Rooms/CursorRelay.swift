@@ -4,7 +4,8 @@ import Primitives
 import Rooms
 
 /// Keeps the acknowledgements of this node's named consumers until the partition's log has them. They are sent in
-/// batches, one at a time. Each is followed by a request for a receipt, and is repeated until an owner gives one.
+/// batches, one batch at a time. A batch is repeated until an owner confirms it with a *receipt*, which the relay
+/// requests by an empty `subscribers` message after the batch.
 final class CursorRelay {
     private typealias Waiter = (hub: Int, token: UInt64)
 

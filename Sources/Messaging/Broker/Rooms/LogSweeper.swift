@@ -44,8 +44,8 @@ final class LogSweeper {
     private func rewriteForErasures() -> Bool {
         let delay = context.settings.erasureDelay
         let cleanup = context.settings.cleanup
-        // `settled` keeps the rewrite from covering erasures that came after a write of folded messages that is still
-        // in flight, because that write may put the erased text into the log again.
+        // A write of folded messages that is still in flight may put text into the log again that was erased after the
+        // write began. So the rewrite only serves the first `settled` erasures, which precede all such writes.
         switch rewrites.next(
             &owner.state,
             at: context.now,
@@ -61,9 +61,8 @@ final class LogSweeper {
             continueSweep(from: 0)
         case .report(let erasure):
             owner.gather { batch in
-                // Once the log is rewritten for an erasure, the ledger may drop that erasure's record to make space.
-                // This format makes the ledger keep the record until the cluster has searched for copies of the
-                // messages.
+                // The search for copies of erased messages needs the erasure's record. `PartitionFormat.finish` keeps
+                // the record until that search is done; older formats may drop it once the log is rewritten.
                 if context.featureLevel >= FeatureLevel.finishedErasures {
                     batch.adopt(format: PartitionFormat.finish)
                 }

@@ -36,8 +36,8 @@ final class RelayedRooms {
     private unowned let relay: RoomRelay
     private let context: ShardContext
     private var rooms: [RoomName: Room] = [:]
-    /// The names of the rooms in order of registration, which iterations follow. Names of removed rooms stay until they
-    /// are half of the list, so that a mass disconnect takes linear time.
+    /// The rooms' names in order of registration, so that loops over the rooms are deterministic. Names of removed
+    /// rooms stay until they are half of the list, so that a mass disconnect takes linear time.
     private var order: [RoomName] = []
     /// True if some room may be waiting for `registerWanted`.
     private(set) var hasWanted = false
@@ -209,8 +209,9 @@ final class RelayedRooms {
         if reply.status == .ok { registered(reply, room) } else { want(reply.room) }
     }
 
-    /// Registers the room again if the reply to a read shows another epoch. A hub that is catching up then waits for
-    /// the room's reset, which a quiet room would otherwise not get until its next message.
+    /// Registers the room again if the reply to a read shows another epoch, so that the hubs get the room's reset. A
+    /// hub that is catching up drops such a reply and waits for the reset, which would otherwise come only with the
+    /// room's next message.
     func noteEpoch(_ epoch: UInt64, of name: RoomName) {
         if let room = rooms[name], room.state == .live, room.epoch != epoch { want(name) }
     }

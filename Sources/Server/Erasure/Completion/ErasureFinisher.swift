@@ -8,11 +8,12 @@ import Rooms
 /// Finishes erasures in the background, so that nobody has to run `vencejo erase`: erases the copies of their messages,
 /// waits until every member's files are clean, and notes that in the partitions' ledgers.
 ///
-/// Every node has one. That of the node which owns the first partition with unfinished erasures works for all. The
-/// ledgers say what is left to do and each step may be repeated, so another node simply begins again after a failover.
+/// Every node has a finisher, but one works for the whole cluster: the one on the owner of the lowest partition with
+/// unfinished erasures. The ledgers say what is left to do and each step may be repeated, so another node simply begins
+/// again after a failover.
 ///
-/// A standby copies the primary's erasures of copies, and only has to clean its files. It cannot write to the ledgers,
-/// so its nodes remember what they have seen to be clean.
+/// A standby need not search for copies: the primary erases them, and the standby replicates those erasures. It only
+/// has to clean its files. It cannot write to the ledgers, so its nodes remember what they have seen to be clean.
 package struct ErasureFinisher {
     /// One wait for clean files. It covers a fixed set of erasures, whose copies have already been erased.
     private struct Round {
@@ -21,7 +22,8 @@ package struct ErasureFinisher {
         var files: CleanFiles
     }
 
-    /// Erasures tend to come in bursts, and a delivery that is under way may still become a dead letter.
+    /// The pause before each attempt to finish erasures. It lets one search serve a burst of erasures, and find the
+    /// dead letters of deliveries that were still under way.
     private static let delay = Interval.seconds(5)
     /// A member that is down can hold up a round for days. The copies of newer erasures are erased this often
     /// meanwhile.

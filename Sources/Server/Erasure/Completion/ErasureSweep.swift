@@ -16,7 +16,7 @@ package struct ErasureSweep {
     /// In a dry run: the erasures that the search for a user would have made.
     private var previewed: [ErasureRecord] = []
     package private(set) var deadLetters = 0
-    /// Some erasures have made way for newer ones, so their dead letters cannot be recognized.
+    /// True if a full ledger has dropped the records of old erasures, whose dead letters therefore cannot be found.
     package private(set) var lacksRecords = false
 
     package init(partitions: Int, isDryRun: Bool = false, progress: @escaping (Int, Int) -> Void = { _, _ in }) {
@@ -25,7 +25,7 @@ package struct ErasureSweep {
         self.progress = progress
     }
 
-    /// Returns their number.
+    /// Returns the number of messages found.
     ///
     /// - Parameter query: `&user=` and the escaped name.
     package mutating func eraseMessages(ofUser query: String, _ client: inout ErasureClient) async throws -> Int {
@@ -37,9 +37,9 @@ package struct ErasureSweep {
             return finding.offsets
         }
         previewed = records
-        // The search misses a message that has expired since the log was rewritten for the user's erasure, although its
-        // bytes are still in the log. Another rewrite removes them, and must be requested where the search has erased
-        // nothing.
+        // A message of the user may expire after the log's last rewrite and before the search reaches it. The search
+        // misses that message, but its bytes are still in the log, so each partition needs another rewrite. Where the
+        // search has erased something, that erasure already causes one.
         let map = PartitionMap(partitions: partitions)
         for partition in 0..<partitions where !isDryRun && !found.erasedIn.contains(partition) {
             let room = map.someRoom(in: PartitionID(UInt32(partition)), prefix: "searched-\(client.time)-")
@@ -51,7 +51,8 @@ package struct ErasureSweep {
     /// Erases the dead letters of `record`, and of all erasures that the partitions remember.
     package mutating func eraseLetters(with record: ErasureRecord?, _ client: inout ErasureClient) async throws {
         var rewritten: Set<Int> = []
-        // Erasing dead letters adds records to the ledgers, and `ErasedLetters.mark` depends on those records. So if
+        // Expired dead letters leave the log only by a rewrite. A *mark* (`ErasedLetters.mark`) records that one was
+        // requested for the erasures so far. Erasing dead letters adds erasures, which would outdate the marks, so if
         // the first round erases anything, a second round reads the ledgers again before the marks are written.
         for isLast in [isDryRun, true] {
             let ledgers = try await client.ledgers(partitions: partitions)

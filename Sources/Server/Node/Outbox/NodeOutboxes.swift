@@ -25,7 +25,8 @@ final class NodeOutboxes: Sendable {
         node.setup.live.follow { [self] running, _ in { self.adopt(running.postgresOutboxes) } }
     }
 
-    /// Replaces the readers whose settings have changed. The partitions recognize the rows that they have seen.
+    /// Replaces the readers whose settings have changed. A new reader may send a row again, but the partitions
+    /// recognize the row and do not publish it twice.
     private func adopt(_ sections: [PostgresOutboxSection]) {
         let map = shards.runtimes[0].broker.settings.hub.map
         running.withLock { running in

@@ -18,7 +18,8 @@ package struct RefusalJudge {
         case upgrade
         /// The connect hook answers, and says no.
         case hook
-        /// The signature is good, so the token does not come from a stranger.
+        /// A token is refused for its validity period, audience or issuer. Its signature is good, so it does not come
+        /// from a stranger.
         case claims
         case redisCredentials = "redis_credentials"
         case redisLimit = "redis_limit"
@@ -38,7 +39,7 @@ package struct RefusalJudge {
             }
         }
 
-        /// The compared settings that decide on such refusals.
+        /// The settings that can cause refusals for this reason, among those that nodes compare with each other.
         fileprivate var settings: [String] {
             switch self {
             case .origin: ["auth.origins"]

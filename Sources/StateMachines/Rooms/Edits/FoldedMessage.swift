@@ -23,7 +23,7 @@ struct FoldedMessage: Sendable {
         case lost
     }
 
-    /// Stored in snapshots and spill records, above the two bits of the editor.
+    /// The layout of a message's flags byte in snapshots and spill records. Its lowest two bits hold `editor`.
     private enum Flag {
         static let retagged: UInt8 = 4
         static let contentShift: UInt8 = 3
@@ -95,7 +95,6 @@ struct FoldedMessage: Sendable {
 
     /// Returns why a change cannot be applied to this message, or nil if it can.
     ///
-    ///
     /// - Parameter piece: the body of the change, which is an edit, an append or a removal.
     /// - Parameter expected: the version that the message must have, or 0 to accept any.
     func refusal(of piece: MessageBody, expected: UInt64, isFromBackend: Bool, maxBytes: Int, now: Timestamp)
@@ -141,8 +140,8 @@ struct FoldedMessage: Sendable {
     /// Returns the bytes of `message` that a binary append extends, or nil if the message is text.
     ///
     /// A payload that is stored as JSON counts as bytes, because the first part of binary data can happen to be valid
-    /// JSON. The exception is a string that was sent as JSON rather than in base64, which is text. An empty string
-    /// counts as no bytes, so that it can begin either a text or a binary message.
+    /// JSON. Only a JSON string is text, unless its `ScalarMark` shows that the client sent it in base64, as bytes. An
+    /// empty string counts as no bytes, so that it can begin either a text or a binary message.
     private static func bytes(of message: MessageBody) -> ArraySlice<UInt8>? {
         guard message.isJSON, !message.tags.starts(with: ScalarMark.emptyTags.dropLast()),
             let text = appendable(in: message)
@@ -266,7 +265,8 @@ struct FoldedMessage: Sendable {
         var entry: LogIndex = 0
     }
 
-    /// The compact form of blocks and records. In a record, the body follows its length.
+    /// Encodes the message compactly for a `SpillBlock` or a `SpillRecord`. A record includes the body; a block has
+    /// only the body's place in the log.
     func pack(into writer: inout ByteWriter, from base: Base) {
         writer.writeVarints(version - base.version, version - offset, time &- base.time, time &- timestamp)
         func begin(_ kind: UInt8) { writer.write(flags | kind << Flag.contentShift) }

@@ -3,7 +3,7 @@ import Primitives
 
 /// The folded messages of a room that are in memory.
 struct ResidentMessages: Sendable {
-    /// The latest publication of a message.
+    /// A message's offset, with the version and time of its latest change, or of the message itself if it has none.
     private struct Mark: Sendable {
         let version: UInt64
         let offset: UInt64

@@ -10,7 +10,8 @@ package struct OutboxColumns: Equatable, Sendable {
     /// A hash of the type and the revision of `created_at`, which shows whether a migration may have moved the row's
     /// time. For a time in whole seconds, it covers only the type.
     package var createdAtVersion: UInt32 = 0
-    /// The options of the sequence that makes the IDs, such as its type, and its file. Both are 0 if there is none.
+    /// Of the sequence that makes the IDs: a hash of its options, such as its type, and the number of its data file
+    /// (`pg_relation_filenode`). Both are 0 if there is no sequence.
     package var sequenceOptions: UInt32 = 0
     package var sequenceFile: UInt32 = 0
 
@@ -41,8 +42,8 @@ package struct OutboxCreation: Equatable, Sendable {
     /// The row's `created_at`, since 1970. One without a time zone counts as UTC.
     package var microseconds: Int64
     package var columns: OutboxColumns
-    /// Of the row's method and the value of its payload, however the column's type spells it. Nil for a payload that
-    /// was not read in full, or is not valid JSON.
+    /// A hash of the row's method and payload that ignores how the JSON is formatted (`JSONFingerprint`). Nil for a
+    /// payload that was not read in full, or is not valid JSON.
     package var fingerprint: UInt64?
     /// The number of the step within its row, from 1. Step 0 is the message that reports a failed row.
     package var step: UInt64 = 0
@@ -75,8 +76,9 @@ package struct OutboxCreation: Equatable, Sendable {
         var precision = OutboxCreation.second
         while !microseconds.magnitude.isMultiple(of: precision) { precision /= 10 }
         let shift = (microseconds &- earlier.microseconds).magnitude
-        // Matching fractions of a second identify a row. Whole seconds can be a time zone apart by chance, so where
-        // the ID may have been reused, a repeat is better than a loss.
+        // Times in whole seconds can differ by a time zone's offset by chance, which is unlikely with fractions. So if
+        // the ID may have been reused, such a time counts as another row's: publishing a row twice is better than
+        // losing one.
         if precision == OutboxCreation.second, new.hasRestartedIDs(since: old) { return shift < precision }
         let rest = shift % OutboxCreation.zoneStep
         return shift < OutboxCreation.zoneSpan + precision && min(rest, OutboxCreation.zoneStep - rest) < precision

@@ -8,9 +8,9 @@ import Rooms
 /// it sends the events that correct the receiver's list of occupied channels. The prefix can change by a reload, a
 /// restart, or a failover to a node with another configuration file.
 ///
-/// The room's table has a row for each prefix whose channels the receiver may have heard of. A node writes the row of
-/// its own prefix before it sends anything, has the channels of the others vacated, and then removes their rows. A
-/// crash may interrupt any step. Confined to the edge's thread.
+/// The lifecycle room's table has a row for each prefix under which the receiver may have been sent events. Before a
+/// node sends anything, it writes the row of its own prefix. It then reports the channels under all other prefixes as
+/// vacated, and removes those prefixes' rows. A crash may interrupt any step. Confined to the edge's thread.
 package final class PusherOccupancy {
     private enum State {
         /// Another shard or node owns the room.
@@ -35,7 +35,7 @@ package final class PusherOccupancy {
 
     private typealias Row = (prefix: [UInt8], offset: UInt64)
 
-    /// The member of a forwarded message that has the app's events.
+    /// The name of the JSON member in which `annotate` adds the app's events to a lifecycle message.
     private static let member = "pusher_events"
     private static let writePause = Interval.seconds(2)
 
@@ -130,7 +130,8 @@ package final class PusherOccupancy {
     /// The final tab keeps the key of an empty prefix apart from `keyStart`.
     private func key(_ prefix: [UInt8]?) -> [UInt8] { keyStart + (prefix.map { $0 + "\t".utf8 } ?? []) }
 
-    /// Writes the row even if it is there, so that a former owner's late `release` fails.
+    /// Writes the row of this node's prefix, even if it exists. That changes the row's offset, so a former owner's late
+    /// `release`, which requires the old offset, cannot remove the row.
     private func adopt(beyond offset: UInt64) {
         var message = MessageBody(payload: event("prefix_adopted", prefix))
         message.key = key(prefix)

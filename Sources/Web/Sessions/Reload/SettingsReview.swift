@@ -185,8 +185,8 @@ struct SettingsReview {
         let membership = session.memberships[row]
         let before = old.presence
         let now = namespaces[membership.namespace].presence
-        // If the reload turns presence off, the session is updated but stays a presence member until it leaves the
-        // room, because Pusher's subscription counts rely on the members too.
+        // If the reload turns presence off, the session stops getting joins and leaves. It stays a presence member
+        // until it leaves the room, because Pusher's subscription counts rely on the members too.
         if membership.room >= 0, before != now, before.hasMembers || now.hasMembers {
             session.presenceChanged(in: membership)
         }
