@@ -24,7 +24,8 @@ struct RewriteSchedule {
     /// Call it only between sweeps: one that began before an erasure may move its messages to the end of the log.
     /// The state is only read. It is `inout` because that saves a copy of its fields.
     ///
-    /// - Parameter settled: entries in flight may still have copies of what later erasures have removed.
+    /// - Parameter settled: how many erasures precede all writes of folded messages that are in flight. The rewrite
+    ///   serves only those, because such a write may contain a message that a later erasure has removed.
     mutating func next(
         _ state: inout PartitionState,
         at now: Instant,

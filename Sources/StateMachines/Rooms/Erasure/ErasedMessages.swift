@@ -113,7 +113,7 @@ extension Publication {
         return result
     }
 
-    /// Whether it may be a `marker`, which readers that were earlier have got as something else.
+    /// Whether this may be the `marker` of an erased message. Readers from before the erasure got the message itself.
     package var mayBeMarker: Bool {
         if MessageBody.isRemoval(body) { return true }
         return MessageBody.isChange(body) && (try? MessageBody(decoding: body))?.change?.kind == .remove
