@@ -74,7 +74,7 @@ struct Leadership: Sendable {
             return false
         }
         if let target = transfer.target, !membership.isVoter(target) { transfer.abort() }
-        // The smaller quorum may already have more entries.
+        // If the change has made the quorum smaller, more entries may already be on enough voters to commit.
         advanceCommit(of: &log)
         return true
     }

@@ -6,7 +6,8 @@ import Rooms
 /// missing a body that is still in flight.
 struct FoldWrites {
     enum Subject {
-        /// The room's messages up to this version are about to leave memory.
+        /// A spill record that frees the memory of the room's folded messages whose `FoldedMessage.version` is at most
+        /// `lastVersion`.
         case eviction(RoomName, lastVersion: UInt64)
         /// A change to a spilled message. The message's body was read from the log, and is written with the change.
         case load(ChangedMessage)

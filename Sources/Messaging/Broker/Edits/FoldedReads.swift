@@ -4,8 +4,9 @@ import PeerProtocol
 import Primitives
 import Rooms
 
-/// Answers an owner's folded reads. A read waits while its room's history is being folded, and for its turn at the log
-/// if some of its messages are spilled.
+/// Answers an owner's *folded reads*, which return messages with their changes applied. A read may wait for two things:
+/// for the owner to apply the changes in the room's history, and, if some bodies are only in the log (*spilled*), for
+/// one of the `loadsMax` concurrent log reads.
 final class FoldedReads {
     private struct Waiting {
         let request: FetchRequest

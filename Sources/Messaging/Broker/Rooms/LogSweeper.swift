@@ -40,12 +40,13 @@ final class LogSweeper {
         rewrites = RewriteSchedule()
     }
 
-    /// Returns false if an ordinary sweep may begin.
+    /// Takes the next step of the *rewrite*, the sweep that removes erased messages from the log. Returns false if
+    /// there is no step to take or wait for, so that an ordinary sweep may begin.
     private func rewriteForErasures() -> Bool {
         let delay = context.settings.erasureDelay
         let cleanup = context.settings.cleanup
         // A write of folded messages that is still in flight may put text into the log again that was erased after the
-        // write began. So the rewrite only serves the first `settled` erasures, which precede all such writes.
+        // write began. So the rewrite covers only the erasures that precede all such writes; `settled` is their number.
         switch rewrites.next(
             &owner.state,
             at: context.now,

@@ -54,7 +54,8 @@ final class TurnRunner {
                 context.completeKeyRequest(number, with: result)
                 continue
             }
-            // Clients that subscribe to one pattern after the other would otherwise wait for a tick each time.
+            // Sends changes of pattern subscriptions to the owners in this turn. Left to the tick, they would delay a
+            // client that waits for each subscription before it makes the next.
             hub.flushPatterns()
             if router.routeHubRequests() || context.agenda.flushRelays() { continue }
             guard context.agenda.pumpReplicas(with: driver) else { break }

@@ -16,7 +16,8 @@ struct ErasureSearch: Sendable {
         case letters(DeadLetterRooms)
     }
 
-    /// Where the search of each room goes on. Folded messages and rows can outlive their publications in the log.
+    /// A position in the room-by-room search. Each room is searched in three parts: its log, its folded messages (those
+    /// with their edits applied) and its keyed rows. The last two can hold content that has left the log.
     private struct Place {
         enum Part: Int { case log, folded, rows, end }
 
@@ -158,7 +159,7 @@ struct ErasureSearch: Sendable {
 
     // MARK: Reading
 
-    /// Returns the publications at a place, and moves it behind them.
+    /// Returns the next publications at `place`, and advances `place` past them.
     private func read(_ place: inout Place, in state: inout PartitionState, followsPass: Bool) async -> [Publication]? {
         let room = place.room
         let limit = 1024

@@ -6,7 +6,7 @@ import Primitives
 import Rooms
 
 /// Finishes erasures in the background, so that nobody has to run `vencejo erase`: erases the copies of their messages,
-/// waits until every member's files are clean, and notes that in the partitions' ledgers.
+/// waits until every member's files are clean, and notes that in each partition's list of erasures (`ErasureLedger`).
 ///
 /// Every node has a finisher, but one works for the whole cluster: the one on the owner of the lowest partition with
 /// unfinished erasures. The ledgers say what is left to do and each step may be repeated, so another node simply begins
@@ -28,7 +28,8 @@ package struct ErasureFinisher {
     /// A member that is down can hold up a round for days. The copies of newer erasures are erased this often
     /// meanwhile.
     private static let roundTimeout = Interval.seconds(30)
-    /// The search takes at most a fifth of the time.
+    /// After a search for copies, the finisher rests this many times as long as the search took, so that searching
+    /// takes at most a fifth of the time.
     private static let restPerSearch: UInt64 = 4
 
     private let node: any ErasureHost
@@ -38,7 +39,7 @@ package struct ErasureFinisher {
     /// By partition: the number of erasures whose copies this node has last searched for.
     private var swept: [Int: UInt64] = [:]
     private var nextSweep = Instant.zero
-    /// On a standby, by partition: the number of erasures that have left the files.
+    /// On a standby, by partition: the number of erasures whose messages are gone from every member's files.
     private var cleaned: [Int: UInt64] = [:]
     private var lastProblem = ""
 

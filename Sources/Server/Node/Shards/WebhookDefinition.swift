@@ -11,8 +11,8 @@ struct WebhookDefinition: Equatable, Sendable {
     let room: RoomName?
     private let keys: [[UInt8]]
     /// The secret lacks `whsec_`, so requests carry two signatures: one keyed with the secret as written, and one with
-    /// the secret decoded as base64, as Standard Webhooks libraries do. A receiver that compares the whole header
-    /// accepts only a single signature.
+    /// the secret decoded as base64, as Standard Webhooks libraries do. A receiver that compares the whole header with
+    /// its own signature refuses two, so `Webhook` then tries again with only the first.
     private let signsTwice: Bool
     private let app: ClusterConfiguration.PusherApp?
     /// Nil unless it delivers the events of a Pusher app.

@@ -1,7 +1,8 @@
 import Primitives
 
-/// Some folded messages of a room with neighbouring versions, whose bodies are in one log entry. Everything else about
-/// them is packed into about ten bytes each.
+/// What a replica keeps in memory of a group of *spilled* messages, whose bodies are only in the log (`SpillRecord`):
+/// about ten bytes of metadata each. The messages are of one room, have their bodies in one log entry, and are
+/// neighbours in the order of their versions. A message's version is the offset of its latest change, or else its own.
 struct SpillBlock: Sendable {
     /// The version and the time of the message that was first when the block was made.
     private(set) var base: FoldedMessage.Base

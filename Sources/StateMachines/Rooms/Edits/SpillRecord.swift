@@ -19,7 +19,8 @@ package struct SpillRecord: Sendable {
         case part([UInt8], position: Int, erasures: UInt64)
     }
 
-    /// Reading one message costs its whole record, and changing one costs a scan of its block.
+    /// Records are kept small, because reading one message means reading its whole record from the log, and changing
+    /// one means scanning its `SpillBlock`.
     static let messagesMax = 64
     static let bytesMax = 32 << 10
 

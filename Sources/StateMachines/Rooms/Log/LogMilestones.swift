@@ -4,8 +4,9 @@ import Primitives
 /// Measures a partition's log without reading it. About every 256 KiB, a milestone records how many bytes were written
 /// before an entry.
 ///
-/// An entry also gets a milestone if a `LogSweep` or a takeover has moved old messages into it. Those messages keep
-/// their original times, so a sweep that starts at the entry takes the partition's clock from the milestone.
+/// An entry also gets a milestone if a `LogSweep` or a takeover has moved old messages into it. A sweep needs the
+/// partition's clock at its first entry, and normally takes it from a message's time. Moved messages keep their
+/// original, older times, so for their entry the milestone supplies the clock.
 ///
 /// The milestones are part of the replicated state.
 struct LogMilestones: Sendable {

@@ -6,8 +6,9 @@ import Rooms
 struct ReceivedMessages {
     enum Verdict {
         case pass, skip
-        /// Send this whole message as an edit. Its new tags fail the filter, but the subscriber may have it from
-        /// before. A subscriber applies an edit to a message that it has, and ignores any other.
+        /// Send this folded message, marked as an edit. Its new tags fail the filter, but the subscriber may have
+        /// received it under its old tags. An edit updates the message if the subscriber has it, and is ignored
+        /// otherwise.
         case passAsEdit
         /// The change gives a message new tags that pass the filter, but the subscriber may lack that message. To get
         /// the whole message, the subscriber has to read folded messages again from this offset.
