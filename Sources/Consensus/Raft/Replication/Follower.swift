@@ -7,6 +7,7 @@ import Primitives
 struct Follower: Sendable {
     private(set) var integrity: LogIntegrity
 
+    /// - Parameter mayLackEnd: the log may lack the newest entries that this replica has acknowledged.
     init(isDamaged: Bool, mayLackEnd: Bool) { integrity = LogIntegrity(isDamaged: isDamaged, mayLackEnd: mayLackEnd) }
 
     var isDamaged: Bool { integrity.isDamaged }

@@ -66,6 +66,7 @@ final class ReplicaReads {
     /// Returns nil unless the replica can answer at once.
     func runInline(_ batch: ArraySlice<UInt8>) -> KeyOutcome? {
         guard let currentAt, context.now - currentAt < lag, let keys else { return nil }
+        // Once half of the permitted lag has passed, schedule `flush` to start the next round.
         if rounds.isEmpty, (context.now - currentAt) * 2 > lag { relay.mark() }
         return run(batch, on: keys)
     }
@@ -124,6 +125,7 @@ final class ReplicaReads {
         }
         guard let index, let keys else { return giveUp() }
         rounds[row].index = index
+        // Followers may put off applying entries. Reads are waiting, so have this one apply them in this turn.
         keys.replica.raft.releaseDeferred(awaited: index)
         keys.replica.mark()
         serve()

@@ -29,7 +29,8 @@ struct FoldedMessage: Sendable {
         static let contentShift: UInt8 = 3
     }
 
-    /// A log entry must have space for a spilled body together with the largest change.
+    /// The largest body that is spilled. A change to a spilled message shares its log entry with a copy of the body
+    /// (`LoadedMessage`), so the entry must have space for both.
     static let spilledBytesMax = 4 << 20
     private static let quote = UInt8(ascii: "\"")
 
@@ -108,6 +109,7 @@ struct FoldedMessage: Sendable {
         case .erased: return .changeRefused(.erased)
         case .lost: return .changeRefused(.expired)
         }
+        // Only changes from feature level 6 on name their editor. Older ones keep the rules they were logged under.
         let followsLevel6 = piece.change?.editor != nil
         // A message whose time to live has passed can still be read from the history, so removing it stays allowed.
         let isStale = Publication(offset: offset, timestamp: timestamp, body: body).isStale(at: now)

@@ -3,7 +3,7 @@ import Primitives
 /// Moves folded messages between memory and the log. The owner proposes each step, so replicas need not agree on how
 /// much memory they have. Since feature level 6.
 extension PartitionState {
-    /// Below this format, a partition drops the folded messages that do not fit into memory.
+    /// Whether the partition's format allows spilling. If not, folded messages that do not fit into memory are dropped.
     package var canSpill: Bool { format >= PartitionFormat.spill }
 
     /// True if changing a message may require reading the log, because a message is spilled or not folded yet.
@@ -21,6 +21,7 @@ extension PartitionState {
         case .eviction: folds.change(slot) { $0.evict(record.messages, to: index) }
         case .relocation: folds.change(slot) { $0.relocate(record.messages, to: index) }
         case .replay(let unfolded, let end, let known):
+            // `known` counts the erasures before the replay. After a later one, the record may hold erased content.
             guard !erasures.mayConcern(record.room, after: known) else { return }
             folds.change(slot) { $0.restore(record.messages, of: unfolded, upTo: end, in: index) }
             expire(slot)
@@ -30,6 +31,7 @@ extension PartitionState {
             }
         }
         folds.noteSpill(at: FoldedRooms.LogStart(index: index, clock: now))
+        // Reports the cost of applying the record: four messages count as much as one visit to a room.
         roomVisits += record.messages.count / 4
     }
 

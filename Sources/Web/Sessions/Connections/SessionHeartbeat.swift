@@ -99,6 +99,7 @@ struct SessionHeartbeat {
         }
         if session.pings.next <= now {
             session.pings.next = now + profile.pingInterval
+            // Without an `idleCode`, the client cannot send anything, as on `/sse`, so no pong is expected.
             if session.idleCode != nil {
                 session.pings.pongDeadline = min(session.pings.pongDeadline, now + profile.pingTimeout)
             }

@@ -51,6 +51,7 @@ struct SettingsReview {
             return session.memberships.contains {
                 switch verdict(on: $0, of: session) {
                 case .keep: false
+                // A server-side subscription ends, unless it is a consumer's, whose client reconnects (see `end`).
                 case .renew: $0.isServerSide && $0.ackWindow == nil
                 case .expel: true
                 }
@@ -192,6 +193,7 @@ struct SettingsReview {
         }
     }
 
+    /// Closes the session without counting a failed delivery attempt against its consumers.
     private func close(_ session: ClientSession, _ disconnect: Disconnect) {
         for membership in session.memberships { session.excuseAttempt(in: membership.room) }
         session.close(disconnect)
@@ -203,7 +205,7 @@ struct SettingsReview {
             edge.policy.refuse(action, membership.guardedRoom, to: session.identity, because: reason)
             _ = session.dialect?.dismiss(from: membership.name)
         } else if membership.isServerSide, membership.ackWindow != nil {
-            // An SDK renews such a subscription only by reconnecting.
+            // A consumer must subscribe again, and an SDK renews a server-side subscription only by reconnecting.
             close(session, .insufficientState)
         } else if membership.isServerSide {
             // The subscription needs the subscribe hook's approval. The node asks no hook for server-side
