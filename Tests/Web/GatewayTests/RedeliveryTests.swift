@@ -85,6 +85,17 @@ struct RedeliveryTests {
         await node.stop()
     }
 
+    @Test func `only a dead letter that is too large has its data in Base64`() async throws {
+        let (node, client) = try await start()
+        await node.onLoop { broker, _ in broker.nextError = .messageTooLarge(limit: 1) }
+        while try !#require(client.text()).contains(#""given_up":{"offset":2}"#) {}
+        let written = await letters(node)
+        try #require(written.count == 2)
+        #expect(written[0].contains(#""pub":{"b64data":"MQ==""#))
+        #expect(written[1].contains(#""pub":{"data":2"#))
+        await node.stop()
+    }
+
     @Test("a consumer of the dead-letter room is retried indefinitely, and causes no further dead letters")
     func noCircle() async throws {
         let (node, client) = try await start(room: "dead", attempts: 1)

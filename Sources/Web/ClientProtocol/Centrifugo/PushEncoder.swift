@@ -161,6 +161,7 @@ extension OutgoingPublication {
         if time > 0 { fields.number("time", 9, time, &out) }
         if !id.isEmpty { fields.text("id", 1001, id, &out) }
         if attempt > 0 { fields.number("attempt", 1002, attempt, &out) }
+        if omittedBytes > 0 { fields.number("omitted_bytes", 0, UInt64(omittedBytes), &out) }
         if let change { fields.message("change", 1003, &out, change.write) }
         var tags = self.tags
         // SDKs hide `b64data`, so a piece that ends inside a character would be missing from its text.

@@ -184,7 +184,7 @@ final class ConsumerCommands: CommandHandler {
             attempts: UInt64(known.attempts),
             reason: known.nackReason?[...],
             hasDisconnected: known.hasDisconnected,
-            publication: edge.dispatcher.outgoing(publication, epoch: epoch)
+            publication: known.quote.applied(to: edge.dispatcher.outgoing(publication, epoch: epoch))
         )
         let owner = membership.sharesCursor ? [] : user
         // The idempotency key is the same on every node, so a retry after a timeout or a reconnect does not write a
@@ -211,6 +211,9 @@ final class ConsumerCommands: CommandHandler {
     /// The consumer only advances once the dead letter is stored.
     func deadLetterWasPublished(_ number: UInt64, _ result: Result<PublishOutcome, RequestError>) {
         guard let membership = membership(waitingFor: number), let known = redeliveries[membership.room] else { return }
+        if case .failure(.messageTooLarge) = result, let fallback = known.quote.fallback {
+            return change(redeliveryIn: membership.room) { $0.retryDeadLetter(as: fallback, at: edge.now) }
+        }
         if case .failure(let error) = result {
             edge.context.recordRefusal(
                 .rooms,

@@ -1,3 +1,4 @@
+import ClientProtocol
 import Primitives
 import Rooms
 
@@ -41,6 +42,8 @@ struct Redelivery {
     private(set) var due = Instant.distantFuture
     /// The number of the pending broker request about the first unacknowledged message.
     private(set) var request: UInt64?
+    /// For the dead letter of the first unacknowledged message.
+    private(set) var quote = DeadLetterQuote.plain
 
     /// - Parameter failed: how often earlier subscriptions have failed to process the message after `offset`.
     init(_ rules: RedeliveryRules, after offset: UInt64, failed: Int = 0) {
@@ -86,6 +89,7 @@ struct Redelivery {
         attempts = 1
         nackReason = nil
         request = nil
+        quote = .plain
         hasDisconnected = false
         due = handed > settled ? now + backoff : .distantFuture
     }
@@ -101,6 +105,13 @@ struct Redelivery {
 
     /// The consumer is not to blame for this wait, so no attempt is counted.
     mutating func postpone(at now: Instant) { (request, due) = (nil, now + min(rules.timeout, .seconds(1))) }
+
+    /// The dead letter was too large, and is written again at once.
+    mutating func retryDeadLetter(as fallback: DeadLetterQuote, at now: Instant) {
+        quote = fallback
+        request = nil
+        due = now
+    }
 
     mutating func repeated(at now: Instant) {
         attempts += 1

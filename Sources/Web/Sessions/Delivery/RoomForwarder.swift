@@ -16,6 +16,8 @@ package struct ForwardedEvent: Sendable {
     /// An object with the room, the id and the message.
     package let json: [UInt8]
     package var trace = TraceTags()
+    /// What `json` was made from. Nil for the retry of a dead letter.
+    var content: (message: OutgoingPublication, missed: UInt64)?
 
     package func isInSameRoom(as other: ForwardedEvent) -> Bool { room == other.room }
 }
@@ -152,6 +154,8 @@ package final class RoomForwarder {
     private var nextStart = Instant.zero
 
     private var deadLetters: Source?
+    /// The dead letter that is being written for the first open message.
+    private var pendingLetter: (quote: DeadLetterQuote, reason: String)?
     private var retries: Deque<Retry> = []
     private var nextDeadLetterRead = Instant.zero
     /// Dead letters alternate with new messages, so that a busy room cannot starve them.
@@ -267,6 +271,7 @@ package final class RoomForwarder {
         open = []
         retries = []
         deadLetters = nil
+        pendingLetter = nil
         (isBusy, nextStart) = (false, edge.now + RoomForwarder.restartPause)
         plan = RetryPlan(attempts: settings.attempts)
     }
@@ -393,7 +398,8 @@ package final class RoomForwarder {
             offset: message.offset,
             timestamp: message.time,
             json: json,
-            trace: edge.configuration.passesTraces ? TraceTags(tags: message.tags) : TraceTags()
+            trace: edge.configuration.passesTraces ? TraceTags(tags: message.tags) : TraceTags(),
+            content: (message, missed)
         )
     }
 
@@ -478,10 +484,7 @@ package final class RoomForwarder {
             guard let failure else { return settle(events: events.count) }
             let givesUp = plan.fail(failure.kind, count: events.count, at: edge.now)
             storeCursor(of: open[0].source, FailedAttempts(plan.failures, at: events[0].offset))
-            guard givesUp else { return }
-            let (source, publication, event) = open[0]
-            let origin = MessageOrigin(copying: publication, of: source.name, epoch: source.epoch)
-            writeDeadLetter(event ?? events[0], from: origin, because: failure.reason, in: session)
+            if givesUp { writeDeadLetter(.plain, because: failure.reason, in: session) }
         }
     }
 
@@ -518,15 +521,15 @@ package final class RoomForwarder {
 
     // MARK: Dead letters
 
-    private func writeDeadLetter(
-        _ event: ForwardedEvent,
-        from origin: MessageOrigin?,
-        because reason: String,
-        in session: SessionID
-    ) {
+    /// Gives up on the first open message.
+    private func writeDeadLetter(_ quote: DeadLetterQuote, because reason: String, in session: SessionID) {
+        guard let (source, publication, event) = open.first, let event, let content = event.content else {
+            return assertionFailure("the first open message is the event that has failed")
+        }
+        let json = quote.applied(to: content.message).json(in: source.name.bytes, missed: content.missed)
         var tags = Array(#"{"attempts":"\#(plan.failures)","reason":"#.utf8)
         JSONWriter.append(text: reason, to: &tags)
-        var letter = MessageBody(payload: event.json[...], tags: (tags + [UInt8(ascii: "}")])[...])
+        var letter = MessageBody(payload: json[...], tags: (tags + [UInt8(ascii: "}")])[...])
         // Row keys sort in publish order. A dead letter that a previous owner has written is not written again.
         let time = String(event.timestamp)
         let offset = String(event.offset)
@@ -534,7 +537,10 @@ package final class RoomForwarder {
         // The rooms of a prefix can have messages with the same time and offset.
         if settings.room == nil { key += [UInt8(ascii: "-")] + event.id }
         letter.key = key
-        if edge.broker.acceptsOrigins { letter.origin = origin }
+        if edge.broker.acceptsOrigins {
+            letter.origin = MessageOrigin(copying: publication, of: source.name, epoch: source.epoch)
+        }
+        pendingLetter = (quote, reason)
         isBusy = true
         let terms = TableTerms([.absent(key)], keysMax: RoomForwarder.deadLettersMax)
         let pass = RoomPass(exempt: .deadLetter, deadLetterRoom)
@@ -544,6 +550,10 @@ package final class RoomForwarder {
 
     private func deadLetterWasWritten(_ result: Result<PublishOutcome, RequestError>) {
         isBusy = false
+        let letter = pendingLetter.take()
+        if case .failure(.messageTooLarge) = result, let letter, let fallback = letter.quote.fallback, let session {
+            return writeDeadLetter(fallback, because: letter.reason, in: session)
+        }
         if case .failure(let error) = result { return warn("no dead letter was written: \(error.clientError.message)") }
         metrics.deadLetters += 1
         settle(events: 1)

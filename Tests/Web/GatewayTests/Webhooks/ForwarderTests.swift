@@ -230,6 +230,18 @@ import Testing
         #expect(node.broker.acknowledged == 1 && !warns(99))
     }
 
+    @Test func `a dead letter that is too large is written again with its data in Base64`() {
+        let node = Node(events: 1)
+        node.run(seconds: 1) { _ in
+            node.broker.nextError = .messageTooLarge(limit: 1)
+            return response(410)
+        }
+        #expect(node.offsets == [[1]])
+        #expect(node.broker.acknowledged == 1)
+        let letter = node.broker.rooms.last?.log.first?.body ?? []
+        EdgePeer.expect(String(decoding: letter, as: UTF8.self), "'b64data':'eyJpZCI6ImlubmVyIn0='")
+    }
+
     @Test("only the owner forwards, and an answer that comes after it has lost the room is ignored")
     func ownership() {
         let node = Node(events: 1)
