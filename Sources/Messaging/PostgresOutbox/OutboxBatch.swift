@@ -259,28 +259,11 @@ final class OutboxBatch {
         var sources = row.progress.sources.sorted { $0.key < $1.key }.map(\.value)
         // A row that is not a valid call has no steps.
         if sources.isEmpty {
-            sources = OutboxBatch.rooms(in: row.row.payload).map {
-                .init(room: $0, position: MessageOrigin.Source.notStored)
+            sources = NamedRooms.find(in: [row.row.payload, row.row.tail]).map {
+                MessageOrigin.Source(room: $0, position: MessageOrigin.Source.notStored)
             }
         }
         return sources.isEmpty ? nil : MessageOrigin(sources: sources)
-    }
-
-    /// Finds the member `channel` or `channels`, even in a payload that is cut off or invalid after it.
-    private static func rooms(in payload: [UInt8]) -> [RoomName] {
-        payload.withUnsafeBytes { raw in
-            var scanner = JSONScanner(raw)
-            guard (try? scanner.enterObject()) != nil else { return [] }
-            while let name = try? scanner.nextMember(), let value = try? scanner.value() {
-                if scanner.isText(name, "channel"), value.kind == .string {
-                    return [RoomName(Array(scanner.text(value)))]
-                }
-                guard scanner.isText(name, "channels") else { continue }
-                let list = try? JSONMembers(Array(#"{"list":"#.utf8) + raw[value.range] + [UInt8(ascii: "}")])
-                return list?.strings("list")?.map { RoomName($0) } ?? []
-            }
-            return []
-        }
     }
 }
 

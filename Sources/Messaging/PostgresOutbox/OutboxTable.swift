@@ -20,6 +20,9 @@ package struct OutboxRow: Sendable {
     /// Cut at ``OutboxRequest/payloadLimit``.
     package var payload: [UInt8]
     package var isTruncated: Bool
+    /// The end of a truncated payload. jsonb sorts members by the length of their names, so the room comes after the
+    /// data.
+    package var tail: [UInt8] = []
     /// By the database's clock.
     package var ageMilliseconds: UInt64
     package var creation: OutboxCreation?

@@ -121,8 +121,12 @@ package struct OutboxExchanges {
 }
 
 extension OutboxRow {
+    static let tailBytes = 64 << 10
+
     /// PostgreSQL prints jsonb with a space after each comma and colon. These must not count against any limit.
     mutating func fit(into limit: Int, isJSONB: Bool) {
+        let end = payload.suffix(OutboxRow.tailBytes)
+        defer { if isTruncated { tail = Array(end) } }
         var (isInString, isEscaped) = (false, false)
         if isJSONB {
             payload = payload.filter { byte in

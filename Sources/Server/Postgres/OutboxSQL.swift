@@ -279,7 +279,10 @@ package struct OutboxSQL: Sendable {
                     SELECT id::bigint, is_oversized OR length(payload) > \(request.fetchedBytes),
                         CASE WHEN is_readable THEN \(OutboxSQL.digest(method: "method", payload: "payload"))
                             ELSE \(OutboxSQL.digestOfUnreadable) END,
-                        substr(method, 1, 255), substr(payload, 1, \(request.fetchedBytes)) AS payload,
+                        substr(method, 1, 255),
+                        substr(payload, 1, \(request.fetchedBytes)) || substr(
+                            payload, greatest(\(request.fetchedBytes), length(payload) - \(OutboxRow.tailBytes)) + 1
+                        ) AS payload,
                         (1000 * least(1e12, greatest(0, extract(epoch FROM now()) - seconds)))::bigint,
                         (1e6 * least(1e12, greatest(-1e12, seconds_as_utc)))::bigint, is_readable, is_original
                     FROM (

@@ -342,6 +342,15 @@ def erased_failed_rows(shop: Shop) -> None:
     same(sorted(left_after("--room", "orders", "--offset", "1")), ["invalid", "invalid", "public"])
     same(left_after("--room", "desk", "--all"), ["public"])
 
+    deep = json.loads("[" * 70 + "]" * 70)
+    unparsed = [{"channel": "desk", "data": data} for data in ("x" * 1_200_000, "x" * 2_000_000, deep)]
+    unparsed += [invalid | {"Channel": "desk"}, invalid | {"channels": ["other", 7, "desk"]}]
+    shop.insert(*[("publish", row) for row in unparsed], ("batch", {"commands": [{"publish": unparsed[3]}], "x": 1}))
+    shop.insert(("publish", {"channel": "other", "data": '"channel":"desk"', "unknown_member": 1}))
+    shop.await_empty()
+    same(sum(1 for row in messages(shop, FAILED) if row), 8)
+    same(left_after("--room", "desk", "--all"), ["public", '"channel":"desk"'])
+
 
 def unanswered_statement(shop: Shop) -> None:
     """The trigger stands in for work that outlasts the server's own timeout, unless rows are tried one by one."""
