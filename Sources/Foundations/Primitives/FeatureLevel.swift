@@ -159,6 +159,8 @@ package enum FeatureLevel {
     @inlinable package static var replicaReads: UInt16 { 6 }
     /// Key partitions know which channels have subscribers, for the PUBLISH of scripts.
     @inlinable package static var scriptSubscribers: UInt16 { 6 }
+    /// A script's PUBLISH fails if a stored room could not take a message of that size.
+    @inlinable package static var forwardingLimit: UInt16 { 6 }
     /// Revocations do not count against the size of the cluster's records, and a standby copies only those that differ.
     @inlinable package static var manyRevocations: UInt16 { 6 }
 }

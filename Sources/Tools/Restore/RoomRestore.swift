@@ -315,7 +315,13 @@ struct RoomRestore: Sendable {
                 guard var message = job.target.carried(try MessageBody(decoding: publication.body)) else { continue }
                 let age = max(began, publication.timestamp) - publication.timestamp
                 if message.timeToLive > 0 { message.timeToLive -= min(age, message.timeToLive - 1) }
-                commands.append(PublishCommand(room: room, producer: stamp, body: message.encoded()[...]))
+                let command = PublishCommand(room: room, producer: stamp, body: message.encoded()[...])
+                // Appends can make a message larger than one publish may be.
+                guard command.encoded().count <= RoomEntryWriter.commandBytesMax else {
+                    outcome.messages.noteFailure("\(room): a message is too large: restore into a separate cluster")
+                    continue
+                }
+                commands.append(command)
                 stamp.sequence += 1
             }
             try await write(commands, size: \.body.count, as: RestoreCall.publish, counting: \.messages)

@@ -119,17 +119,4 @@ def user_search(starter):
     assert erase("--dry-run")["messages"] == 0
 
 
-def largest_message(starter):
-    """A message that fills a log entry survives the rewrite for an erasure, and a larger one is refused."""
-    sizes = {"limits_max_size": "16MiB", "limits_write_limit": "64MiB", "limits_http_body": "32MiB"}
-    sizes |= {"raft_max_uncommitted_bytes": "64MiB", "log_tail_ring_bytes": "32MiB", "log_wal_file_size": "64MiB"}
-    serve(starter, EDITABLE, cluster_partitions=1, **sizes)
-    for size in 60_000, 60_000, (16 << 20) - 200:
-        assert "result" in starter.call_api("publish", channel="files", data="x" * size)
-    assert "too large" in starter.call_api("publish", channel="files", data="x" * ((16 << 20) - 30))["error"]["message"]
-    starter.run("vencejo", "erase", "--room", "files", "--offset", "1")
-    (message,) = starter.call_api("history", channel="files", offset=3)["result"]["publications"]
-    assert len(message["data"]) == (16 << 20) - 200
-
-
-main({test.__name__: (test, Starter) for test in (offsets, one_message, level_5, user_search, largest_message)})
+main({test.__name__: (test, Starter) for test in (offsets, one_message, level_5, user_search)})

@@ -41,6 +41,7 @@ struct KeyPublisher {
     private static let refusal =
         "-ERR the room has refused the message: it is keyed, or new in a partition with limits.rooms_per_partition "
         + "rooms in use\r\n"
+    private static let tooLarge = "-ERR message too large: with its channel's name, it does not fit into 16 MiB\r\n"
 
     private let context: ShardContext
     private var held: [UInt64: Held] = [:]
@@ -170,7 +171,12 @@ struct KeyPublisher {
     mutating func confirm(message number: UInt64, _ result: Result<Int, RequestError>) -> [KeyPartition.Effect]? {
         guard let message = awaited.removeValue(forKey: number) else { return nil }
         if let offset = message.offset {
-            let reply = (try? result.get()).map { ":\($0)\r\n" } ?? KeyPublisher.refusal
+            let reply =
+                switch result {
+                case .success(let receivers): ":\(receivers)\r\n"
+                case .failure(.tooLong): KeyPublisher.tooLarge
+                case .failure: KeyPublisher.refusal
+                }
             held[message.request]?.answers.append((message.outcome, offset, Array(reply.utf8)))
         }
         return confirm(message.request)

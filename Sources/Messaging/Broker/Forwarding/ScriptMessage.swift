@@ -8,7 +8,7 @@ import Rooms
 /// log instead.
 package struct ScriptMessage {
     /// An upper bound for the bytes that a publish command needs besides the room's name and the payload.
-    private static let commandOverhead = 128
+    private static let commandOverhead = 64
 
     let entry: ForwardingQueue.Entry
     package let room: RoomName

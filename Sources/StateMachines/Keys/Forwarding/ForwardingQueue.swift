@@ -17,6 +17,9 @@ package struct ForwardingQueue: Sendable {
 
     /// From this size on, further messages are refused.
     package static let byteLimit = 64 << 20
+    /// The most that a script's channel and payload may take together. A room's log entry has space for a little more,
+    /// which the room's name and the forwarding stamp need.
+    package static let messageBytesMax = 16 << 20 - 224
     static let refusal = "ERR too many messages are waiting for unavailable rooms, try again later"
 
     package private(set) var channels = StoredChannels()

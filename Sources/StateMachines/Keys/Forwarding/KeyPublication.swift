@@ -1,3 +1,4 @@
+import Primitives
 import RESP
 
 /// A message that a script or a transaction publishes.
@@ -34,15 +35,19 @@ package struct KeyPublication: Equatable, Sendable {
 }
 
 extension Keyspace {
-    /// Publishes a script's message. Returns false if its room is stored and the forwarding queue is full.
-    mutating func publish(_ publication: KeyPublication) -> Bool {
+    /// Publishes a script's message. Returns an error if its room is stored and the forwarding queue cannot take it.
+    mutating func publish(_ publication: KeyPublication) -> String? {
         var publication = publication
         if messages.channels.contains(publication.channel) {
-            guard !messages.isFull else { return false }
+            guard !messages.isFull else { return ForwardingQueue.refusal }
+            let limit = ForwardingQueue.messageBytesMax - publication.channel.count
+            if level >= FeatureLevel.forwardingLimit, publication.payload.count > limit {
+                return ChannelLimits.refusal(limit: limit)
+            }
             publication.number = messages.add(publication.payload, to: publication.channel)
         }
         publications.append(publication)
-        return true
+        return nil
     }
 
     /// A transaction is refused as a whole if the forwarding queue is full, so its messages are always accepted.

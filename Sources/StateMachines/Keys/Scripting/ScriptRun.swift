@@ -406,7 +406,7 @@ struct ScriptRun {
             return reply.error("ERR invalid channel: its name has 1 to \(KeyPublication.channelMax) bytes")
         }
         if let refusal = ChannelLimits.refusal(of: publication, by: channelLimits) { return reply.error(refusal) }
-        if keys?.pointee.publish(publication) == false { return reply.error(ForwardingQueue.refusal) }
+        if let refusal = keys?.pointee.publish(publication) { return reply.error(refusal) }
         reply.integer(keys?.pointee.subscribers.count(of: publication.channel) ?? 0)
     }
 }

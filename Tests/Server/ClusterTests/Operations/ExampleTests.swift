@@ -40,6 +40,10 @@ extension RealProcesses {
             try await run("Edits/moderation.py")
         }
 
+        @Test func `the largest messages are stored or refused, and block nothing`() async throws {
+            try await run("Edits/largest.py", Effort.of(["rewrite", "script"], thorough: []))
+        }
+
         @Test func `the copies of an erased message are found by their origin`() async throws {
             try await run("Edits/copies.py")
         }
