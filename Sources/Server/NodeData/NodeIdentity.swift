@@ -9,7 +9,7 @@ import SystemOpenSSL
 package struct NodeIdentity: Sendable, Equatable {
     package let uuid: [UInt8]
 
-    /// The part of the UUID that consensus uses.
+    /// The id that consensus uses: the UUID's first eight bytes, with the top bit set.
     package var node: NodeID {
         NodeID(uuid.prefix(8).reduce(0) { $0 << 8 | UInt64($1) } | 1 << 63)
     }
@@ -39,7 +39,8 @@ package struct NodeIdentity: Sendable, Equatable {
     }
 }
 
-/// The number of times that the node has started. Peers use it to tell a new process from the one that it replaces.
+/// The number of the node's latest start, kept in its data directory. Peers use it to tell a new process from the one
+/// that it replaces.
 enum Incarnation {
     static let file = "incarnation"
 
@@ -49,6 +50,8 @@ enum Incarnation {
         return bytes.reduce(0) { $0 << 8 | UInt64($1) }
     }
 
+    /// Saves and returns the number of this start. After a disk was restored, `history` may make it skip numbers that
+    /// the node has already used.
     static func next<D: Disk>(in store: LogStore<D>, _ history: StartHistory) throws -> UInt64 {
         let next = history.number(after: try last(in: store))
         try store.writeMeta(file, encode(next))
@@ -64,7 +67,7 @@ enum Incarnation {
 /// control group's log begins with them. Afterwards, a known name with another identity is refused.
 package struct Formation: Sendable, Equatable {
     package let members: [String: NodeID]
-    /// In the order of cluster.toml. The first five vote in the control group.
+    /// The members' names, in the order of cluster.toml. The first five are the control group's initial voters.
     package let expected: [String]
 
     static let file = "formation"
@@ -74,7 +77,8 @@ package struct Formation: Sendable, Equatable {
         expected = order.filter { members[$0] != nil }
     }
 
-    /// Returns nil if this node did not form a cluster.
+    /// Returns nil if this node was not among those that formed its cluster. Throws if the stored formation does not
+    /// list `node` under `name`, because the data directory then belongs to another node.
     package static func load<D: Disk>(
         from store: LogStore<D>,
         own name: String,

@@ -8,7 +8,10 @@ import Hubs
 import Primitives
 import Rooms
 
-/// The work of `vencejo erase`: erases messages and their dead letters, and waits until they have left the disks.
+/// The work of `vencejo erase`: erases messages and their copies, and waits until they have left the disks.
+///
+/// The output calls every copy a *dead letter*. An `ErasureSweep` searches all partitions for the copies, and for a
+/// user's messages. See docs/operations/erasure.md.
 package struct ErasureJob {
     package enum Subject: Sendable {
         case message(room: String, offset: UInt64, epoch: String?)
@@ -16,6 +19,7 @@ package struct ErasureJob {
         case user(String)
     }
 
+    /// The output of `--json`.
     private struct Summary: Encodable {
         var dryRun = false
         var messages: UInt64 = 0
@@ -24,6 +28,7 @@ package struct ErasureJob {
         /// region, unless `ignoresOtherRegion` is set.
         var complete = false
         var waitingFor: [ErasureObstacle] = []
+        /// The places that may still have copies, because the job does not look there.
         var notChecked: [String] = []
 
         private enum CodingKeys: String, CodingKey {
@@ -43,15 +48,17 @@ package struct ErasureJob {
     package var subject: Subject?
     package var isDryRun = false
     package var isJSON = false
-    /// How long to wait for the disks.
+    /// How long to wait for the erased messages to leave the disks.
     package var timeout = Interval.zero
-    /// The configuration of the other region.
+    /// The configuration of the other region, whose disks the job then waits for too (`--standby`).
     package var standby: ClusterConfiguration?
+    /// Whether the erasure counts as complete without a check of the other region (`--this-region`).
     package var ignoresOtherRegion = false
 
     package init() {}
 
-    /// Returns false if the content may still be on some disk, unless this is a dry run.
+    /// Runs the job and prints its result. Returns false if erased messages may still be on some disk, unless this is a
+    /// dry run.
     package func run(_ configuration: ClusterConfiguration) async throws -> Bool {
         guard configuration.mode != .redis else { throw ErasureFailure("erasure is not available in Redis mode") }
         var client = await ErasureClient(await AdminPorts(configuration))
@@ -101,8 +108,8 @@ package struct ErasureJob {
         return isDryRun || summary.complete
     }
 
-    /// Throws if a node's version has no erasure. Without this check, the job would fail with the misleading error that
-    /// the node's partitions have no owner.
+    /// Throws if a node runs a version that does not support erasure. Without this check, the job would fail with the
+    /// misleading error that the node's partitions have no owner.
     static func expectSupport(in reports: [ErasureClient.Report]) throws {
         if let old = reports.first(where: { $0.isTooOld }) { throw ErasureFailure("\(old.node): \(old.reason)") }
     }
@@ -120,7 +127,7 @@ package struct ErasureJob {
         return "\(text) The room \(room) is empty or does not exist: --room takes a name, not a pattern."
     }
 
-    /// Where the nodes may have copies that the command neither finds nor waits for.
+    /// Lists the places where the nodes may have copies that the job neither finds nor waits for.
     static func unchecked(for subject: Subject?) -> [String] {
         var places = ["the logs of key partitions, for what Redis scripts published below feature level 5"]
         places.append(
@@ -185,14 +192,16 @@ package struct ErasureJob {
 
     // MARK: Waiting
 
-    /// Returns what still stands in the way when the time is up.
+    /// Waits until the erased messages have left the files of all nodes, including the other region's unless
+    /// `ignoresOtherRegion` is set. Returns the obstacles that remain after `timeout`.
     private func waitForDisks(partitions: Int, _ client: inout ErasureClient) async throws -> [ErasureObstacle] {
         let deadline = MonotonicClock.now() + timeout
         await client.survey()
         let statuses = client.reports.compactMap(\.status)
         let since = client.time
         var found = try await wait(for: &client, since: since, partitions: partitions, until: deadline)
-        // Nodes that were silent at first may be the only ones that know the other region.
+        // `peer` is the other region's cluster id. Use the reports from both before and after the wait, because the
+        // only nodes that know the id may have been silent at first.
         let peers: [String] = (statuses + client.reports.compactMap(\.status)).compactMap(\.peer)
         guard !ignoresOtherRegion, let peer = peers.first else { return found }
         guard let standby else {
@@ -205,11 +214,12 @@ package struct ErasureJob {
             obstacle.reason += " (in the other region)"
             found.append(obstacle)
         }
-        // Its nodes may not have answered the first time.
+        // Check the cluster id again, because the other region's nodes may not have answered before the wait.
         try other.expect(cluster: peer)
         return found
     }
 
+    /// Waits for the files of one region, and prints the obstacles when they change, at most every two seconds.
     private func wait(for client: inout ErasureClient, since: Timestamp, partitions: Int, until deadline: Instant)
         async throws -> [ErasureObstacle]
     {

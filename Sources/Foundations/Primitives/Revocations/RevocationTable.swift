@@ -1,11 +1,12 @@
-/// The revocations of up to a million users.
+/// The token revocations of up to a million users, with one row per user.
 ///
-/// Every version of the table is shared with other threads. It is therefore a hash tree of 128 pages with 128 leaves
-/// each, of which a change copies one page and one leaf. Each page and leaf stores a digest of its rows, and the
-/// earliest time at which one of its revocations ends. A search for changed or ended rows can thus skip the rest.
+/// Every version of the table is shared with other threads, so a change cannot be made in place. To keep the copying
+/// small, the table is a hash tree of 128 pages with 128 leaves each, of which a change copies one page and one leaf.
+/// Each page and leaf stores a digest of its rows, and the earliest time at which one of its revocations ends
+/// (`RevocationRecord.until`). A search for changed or ended rows can thus skip the pages and leaves that have none.
 package struct RevocationTable: Equatable, Sendable {
     package typealias Row = (user: [UInt8], record: RevocationRecord)
-    /// Without a record, the user is removed.
+    /// A user's new record, or nil to remove the user's row.
     package typealias Change = (user: [UInt8], record: RevocationRecord?)
 
     private struct Page: Equatable {
@@ -25,12 +26,13 @@ package struct RevocationTable: Equatable, Sendable {
     package init() {}
 
     package var count: Int { totals.count }
-    /// Of the users' names and the encoded records.
+    /// The total size of the users' names and the encoded records.
     package var byteCount: Int { totals.bytes }
-    /// Differs between tables with different rows.
+    /// A hash of all rows, for comparing tables.
     package var digest: UInt64 { totals.digest }
 
-    /// The share of the nearer limit that is used. At 1, no further user is revoked.
+    /// The share of `usersMax` or of `bytesMax` that is used, whichever is larger. At 1, revocations of further users
+    /// are refused with `refusal`.
     package var usage: Double {
         max(Double(count) / Double(RevocationTable.usersMax), Double(byteCount) / Double(RevocationTable.bytesMax))
     }
@@ -65,7 +67,8 @@ package struct RevocationTable: Equatable, Sendable {
 
     // MARK: Ends
 
-    /// Returns about `limit` of the rows that have ended.
+    /// Returns the rows whose revocations have ended by `time`. It stops once it has `limit` rows, but only at the end
+    /// of a leaf, so it may return a few more.
     package func ended(by time: Timestamp, limit: Int = .max) -> [Row] {
         var rows: [Row] = []
         for page in pages where page.totals.earliestExpiry <= time {
@@ -76,10 +79,11 @@ package struct RevocationTable: Equatable, Sendable {
         return rows
     }
 
-    /// When the first of the revocations ends that are in force at `time`.
+    /// The earliest end among the revocations that are still in force at `time`. Nil if there are none.
     package func earliestExpiry(after time: Timestamp) -> Timestamp? {
         var first = Timestamp.max
-        /// Returns false if the part has to be searched.
+        /// Counts `end` towards the result if it is after `time`. Otherwise returns false: a page or leaf with that
+        /// earliest end has to be searched for later ones.
         func take(_ end: Timestamp) -> Bool {
             if end > time { first = min(first, end) }
             return end > time
@@ -97,7 +101,8 @@ package struct RevocationTable: Equatable, Sendable {
 
     // MARK: Differences
 
-    /// False if the user's row is the same in both tables. It reads no rows.
+    /// Compares only the digests of the user's leaf. False means that the user's row is the same in both tables. True
+    /// may also be due to another row of that leaf.
     package func mayDiffer(from other: RevocationTable, for user: [UInt8]) -> Bool {
         let index = RevocationTable.index(of: user)
         return leaf(at: index).totals.digest != other.leaf(at: index).totals.digest
@@ -110,7 +115,8 @@ package struct RevocationTable: Equatable, Sendable {
 
     // MARK: Copying
 
-    /// The leaves in which a table differs from a copy of it. Some are left out if they exceed the size limit.
+    /// The leaves in which a table (the *original*, in the primary cluster) differs from its *copy* in a standby.
+    /// Leaves that do not fit the limit of `patch(for:limit:)` are left out.
     package struct Patch: Equatable, Sendable {
         /// The digest of the whole original table. The copy uses it to tell whether this patch is complete.
         fileprivate var digest: UInt64
@@ -157,7 +163,7 @@ package struct RevocationTable: Equatable, Sendable {
         return patch
     }
 
-    /// The last step: what the copy has to change, and whether it then equals the original.
+    /// The last step: returns the changes that the copy has to make, and whether it then equals the original.
     package func changes(by patch: Patch) -> (changes: [Change], isComplete: Bool) {
         var (changes, digest) = ([Change](), digest)
         for (index, new) in patch.leaves.sorted(by: { $0.key < $1.key }) {

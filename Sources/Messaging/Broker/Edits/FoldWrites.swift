@@ -1,13 +1,15 @@
 import Primitives
 import Rooms
 
-/// Tracks an owner's commands that write bodies of folded messages to the log, from when they are added to a batch
-/// until they are applied. The owner uses this to avoid repeating a write, and to keep a rewrite for erasures from
-/// missing a body that is still in flight.
+/// Tracks an owner's commands that write bodies of *folded* messages (messages with their edits applied) to the log,
+/// from when they are added to an entry until they are applied. See `FoldKeeper`.
+///
+/// The owner uses this to avoid repeating a write, and to make sure that the log rewrite which removes erased messages
+/// (`RewriteSchedule`) does not miss a body that is still in flight.
 struct FoldWrites {
     enum Subject {
-        /// A spill record that frees the memory of the room's folded messages whose `FoldedMessage.version` is at most
-        /// `lastVersion`.
+        /// A `SpillRecord`, which *spills* folded messages: it moves their bodies from memory to the log. This one
+        /// covers the room's messages whose `FoldedMessage.version` is at most `lastVersion`.
         case eviction(RoomName, lastVersion: UInt64)
         /// A change to a spilled message. The message's body was read from the log, and is written with the change.
         case load(ChangedMessage)
@@ -24,20 +26,22 @@ struct FoldWrites {
 
     private struct Write {
         let subject: Subject
-        /// The partition's number of erasures when the command was added to a batch. The command may contain text that
-        /// later erasures have removed.
+        /// The partition's number of erasures when the command was added to its entry. The command may contain text
+        /// that later erasures have removed.
         let erasures: UInt64
         var stage: Stage
     }
 
     /// In log order.
     private var writes: [Write] = []
+    /// By room: the `lastVersion` of its newest eviction in flight.
     private var evictions: [RoomName: UInt64] = [:]
     private var loads: Set<ChangedMessage> = []
     private var replays = 0
 
     var isEvicting: Bool { !evictions.isEmpty }
     var isReplaying: Bool { replays > 0 }
+    /// The number of erasures that precede all writes in flight. A rewrite of the log may serve only these erasures.
     /// Nil if nothing is in flight.
     var lowestErasureCount: UInt64? { writes.first?.erasures }
 
@@ -54,6 +58,7 @@ struct FoldWrites {
         }
     }
 
+    /// Notes that the owner has proposed its oldest unproposed entry, at `index`.
     mutating func noteProposed(_ index: LogIndex) {
         for row in writes.indices {
             guard case .gathered(let entries) = writes[row].stage else { continue }

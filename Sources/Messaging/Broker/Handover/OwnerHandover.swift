@@ -2,19 +2,21 @@ import PeerProtocol
 import Primitives
 import Raft
 
-/// Passes an ownership on without losing a message that is in flight.
+/// Passes the ownership of a partition to another node without losing a message that is in flight.
 ///
-/// Raft and the relays' streams keep everything that is stored. Best-effort messages and the messages for pattern
-/// subscribers are sent only once, so the links to and from the owner have to be empty before another one takes over.
-/// If that takes too long, the leadership is transferred anyway.
+/// Stored messages are safe anyway: Raft replicates them, and relays resend unanswered commands to the next owner.
+/// Best-effort messages and the messages for pattern subscribers are sent only once, so the links to and from the owner
+/// have to be empty before the successor takes over. If that takes too long, or the owner's disk is in trouble, the
+/// leadership is transferred without waiting.
 final class OwnerHandover {
     private enum Phase {
-        /// The relays are being paused. Once they have answered, the owner has all that they have sent.
+        /// The owner has told the relays to pause. Once they have answered, it has received all that they have sent.
         case pausing
         /// The owner commits and sends out what it has accepted.
         case applying
-        /// The relays are asked once more. Once they have answered, they have all that the owner has sent.
+        /// The owner has sent a second pause. Once the relays have answered, they have received all that it has sent.
         case flushing
+        /// Raft is transferring the leadership to `target`.
         case transferring
     }
 
@@ -23,6 +25,7 @@ final class OwnerHandover {
     private let context: ShardContext
     private let deadline: Instant
     private var phase = Phase.pausing
+    /// A random number that matches the relays' answers to the latest pause.
     private var round: UInt64 = 0
     /// The nodes that have not answered this round.
     private var awaited: [NodeID] = []
@@ -39,6 +42,7 @@ final class OwnerHandover {
     /// successor, and its messages would then reach no pattern subscriber.
     var stopsProposals: Bool { phase == .flushing }
 
+    /// Sends a pause (`RelaySignal.pause`) to the relays of all nodes that are registered with the owner.
     func beginRound() {
         round = context.random.next()
         awaited = owner.rollCall.present
@@ -49,7 +53,8 @@ final class OwnerHandover {
         if round == self.round { awaited.removeAll { $0 == node } }
     }
 
-    /// Takes the steps that are possible. Returns false if the transfer has failed.
+    /// Moves on through the phases as far as possible. Returns false once Raft's transfer has ended. If this node is
+    /// still the leader then, the handover has failed.
     func advance() -> Bool {
         guard phase != .transferring else { return owner.replica.raft.transferringTo != nil }
         awaited.removeAll { node in

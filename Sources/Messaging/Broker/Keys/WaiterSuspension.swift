@@ -1,15 +1,18 @@
 import Keys
 import Primitives
 
-/// Suspends the blocked commands of a node as soon as it is suspected, and resumes them when it is back.
+/// Suspends the blocked Redis commands (*waiters*, such as `BLPOP`) of a node's clients as soon as that node is down or
+/// suspected of having failed, and resumes them when it is back.
 ///
-/// The owner keeps an absent node's blocked commands for the length of `waiterLease`, in case the node returns. They
-/// must not pop elements meanwhile, because their clients may have died with the node, or have lost their permissions.
+/// The owner of a key partition keeps an absent node's blocked commands for `BrokerSettings.waiterLease`, in case the
+/// node returns. The commands must not pop elements meanwhile, because their clients may have died with the node, or
+/// have lost their permissions.
 struct WaiterSuspension {
     let owner: KeyOwner
     private var context: ShardContext { owner.context }
 
-    /// Returns true if there are commands that will have to be resumed.
+    /// Suspends and resumes commands as needed, through the owner's next log entry. Returns true while any commands are
+    /// suspended or about to be, so that the owner calls again soon.
     func update() -> Bool {
         guard context.featureLevel >= FeatureLevel.suspendedWaiters else { return false }
         let absent: [NodeID] = context.peers.filter { !$0.isUp || $0.isSuspected }.map(\.id)
@@ -20,6 +23,7 @@ struct WaiterSuspension {
         return !away.isEmpty || !suspended.isEmpty
     }
 
+    /// Lists the relays whose blocked commands are suspended, or those whose commands are not, each with its node.
     private func relays(suspended: Bool) -> [(relay: RelayID, node: NodeID)] {
         owner.withKeys { keys in
             keys.waitingRelays(suspended: suspended).compactMap { relay in
@@ -28,7 +32,9 @@ struct WaiterSuspension {
         }
     }
 
-    /// A node that has caught up needs a moment to cancel the commands of clients that have left or were locked out.
+    /// Whether the node's commands may resume. The node must have registered with this owner (`RollCall`), and have
+    /// learned of the changes to Redis users that it has missed. It then gets `suspectAfter` to cancel the commands of
+    /// clients that have left or have lost their permissions.
     private func hasCaughtUp(_ node: NodeID) -> Bool {
         let moment = context.settings.suspectAfter
         guard owner.rollCall.age >= moment, owner.rollCall.present.contains(node) else { return false }

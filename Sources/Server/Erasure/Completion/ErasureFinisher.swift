@@ -5,15 +5,17 @@ import Logging
 import Primitives
 import Rooms
 
-/// Finishes erasures in the background, so that nobody has to run `vencejo erase`: erases the copies of their messages,
-/// waits until every member's files are clean, and notes that in each partition's list of erasures (`ErasureLedger`).
+/// Finishes erasures in the background, so that nobody has to run `vencejo erase`. It finds and erases the copies of
+/// the erased messages, such as dead letters (`ErasureSweep`), and waits until every member's files are *clean*, that
+/// is, free of erased messages. It then notes that in each partition's *ledger*, its list of erasures
+/// (`ErasureLedger`).
 ///
-/// Every node has a finisher, but one works for the whole cluster: the one on the owner of the lowest partition with
-/// unfinished erasures. The ledgers say what is left to do and each step may be repeated, so another node simply begins
-/// again after a failover.
+/// Every node has a finisher, but only one works for the whole cluster: the one on the owner of the lowest-numbered
+/// partition with unfinished erasures. The ledgers say what is left to do and each step may be repeated, so another
+/// node simply begins again after a failover.
 ///
-/// A standby need not search for copies: the primary erases them, and the standby replicates those erasures. It only
-/// has to clean its files. It cannot write to the ledgers, so its nodes remember what they have seen to be clean.
+/// A standby cluster need not search for copies: the primary erases them, and the standby replicates those erasures. It
+/// only has to clean its files. It cannot write to the ledgers, so each of its nodes tracks that progress in `cleaned`.
 package struct ErasureFinisher {
     /// One wait for clean files. It covers a fixed set of erasures, whose copies have already been erased.
     private struct Round {
@@ -25,8 +27,8 @@ package struct ErasureFinisher {
     /// The pause before each attempt to finish erasures. It lets one search serve a burst of erasures, and find the
     /// dead letters of deliveries that were still under way.
     private static let delay = Interval.seconds(5)
-    /// A member that is down can hold up a round for days. The copies of newer erasures are erased this often
-    /// meanwhile.
+    /// How long one attempt waits for clean files. A member that is down can hold up a round for days, so the finisher
+    /// interrupts the wait this often to erase the copies of newer erasures.
     private static let roundTimeout = Interval.seconds(30)
     /// After a search for copies, the finisher rests this many times as long as the search took, so that searching
     /// takes at most a fifth of the time.
@@ -36,10 +38,11 @@ package struct ErasureFinisher {
     private let transport: any ErasureTransport
     private let logger: Logger
     private var round: Round?
-    /// By partition: the number of erasures whose copies this node has last searched for.
+    /// By partition: the number of the newest erasure that this node's last search for copies has covered.
     private var swept: [Int: UInt64] = [:]
+    /// The earliest time for the next search. See `restPerSearch`.
     private var nextSweep = Instant.zero
-    /// On a standby, by partition: the number of erasures whose messages are gone from every member's files.
+    /// On a standby, by partition: the erasure up to which every member's files are clean.
     private var cleaned: [Int: UInt64] = [:]
     private var lastProblem = ""
 
@@ -65,11 +68,15 @@ package struct ErasureFinisher {
         }
     }
 
+    /// Whether the row comes from a partition's owner that has erasures left to finish. Only a standby's rows have
+    /// `completeUntil`. Below feature level 6, rows lack `finished`, and the finisher does nothing.
     private func isUnfinished(_ row: ErasureProgress) -> Bool {
         guard row.isOwner, let finished = row.finished else { return false }
         return row.completeUntil == nil ? row.applied > finished : row.applied != cleaned[row.partition] ?? 0
     }
 
+    /// Makes one attempt: searches for copies if necessary, waits for clean files, and marks the round's erasures as
+    /// finished. In a primary, it does nothing if another node's finisher is responsible.
     private mutating func proceed() async throws {
         var client = await ErasureClient(await transport.renewed())
         guard let partitions = client.partitions else { throw ErasureFailure("no node answers: \(client.failures)") }
@@ -97,8 +104,9 @@ package struct ErasureFinisher {
         }
     }
 
-    /// Erases the copies of all erasures so far, and begins a round unless one is under way. A running round is not
-    /// extended to the newer erasures, so that a stream of erasures cannot postpone its end for ever.
+    /// Erases the copies of all messages that were erased so far, and begins a round unless one is under way. A running
+    /// round is not extended to the newer erasures, so that a stream of erasures cannot postpone its end for ever. Does
+    /// nothing before `nextSweep`.
     private mutating func begin(_ client: inout ErasureClient, partitions: Int, isStandby: Bool) async throws {
         let start = MonotonicClock.now()
         guard start >= nextSweep else { return }

@@ -1,13 +1,16 @@
 import Rooms
 
-/// Why an erasure was made. Its record has no field for that, because 0.5.0 must be able to read it, so the number of
-/// offsets in the request tells: a caller names a single message, and a search always names several.
+/// Why an erasure was made: at a caller's request, or by a *search* (`ErasureSweep`), which looks for a user's messages
+/// and for copies of erased ones.
+///
+/// `ErasureRecord` has no field for the kind, because Vencejo 0.5.0 must be able to read it. The kind follows from the
+/// number of offsets in the request instead: a caller names a single offset, and a search always names several.
 enum ErasureKind {
     /// A caller has asked for one message by its offset.
     case singleMessage
     /// A caller has asked for a room's messages, or a user's.
     case roomOrUser
-    /// A search has found the messages, or wants a log rewritten.
+    /// A search has found the messages, or has asked for an erasure only to have the partition's log rewritten.
     case search
 
     init(of record: ErasureRecord) {
@@ -18,7 +21,8 @@ enum ErasureKind {
         }
     }
 
-    /// Returns the offsets with which a search asks for what it has found. The first is repeated, so that there are
-    /// several. Unlike a request for a single message, such a request also succeeds if the room has expired meanwhile.
+    /// Returns the offsets for a search's request to erase what it has found. The first offset is repeated, so that
+    /// there are always several. Unlike a request for a single message, a request with several offsets also succeeds if
+    /// the room has expired in the meantime.
     static func searchRequest(for offsets: ArraySlice<UInt64>) -> [UInt64] { Array(offsets) + offsets.prefix(1) }
 }

@@ -2,17 +2,21 @@ import Admin
 import Primitives
 import Rooms
 
-/// Decides from successive surveys which named consumers have stopped, or are too slow for their rooms.
+/// Decides which consumers with named cursors have stopped, or are too slow for their rooms. Its input is a series of
+/// *surveys*: the lists of lagging consumers that `ConsumerWatch` collects periodically.
 ///
-/// In a quiet room, even a healthy consumer has been idle for long when a message arrives, and looks stalled until it
-/// acknowledges. A waiting message therefore counts only if an earlier survey has seen it waiting too.
+/// In a quiet room, even a healthy consumer has been idle for a long time when a message arrives, and looks stalled
+/// until it acknowledges. A waiting message therefore counts only if an earlier survey has seen it waiting too.
 struct ConsumerJudge {
-    /// A backlog of this size is reported after two minutes at the latest. Devices that are offline rarely have one.
+    /// A consumer that is at least this many messages behind is reported once a message has waited for
+    /// `longBacklogLimit`, even if `limit` is longer. Devices that are merely offline are rarely that far behind.
     private static let longBacklog: UInt64 = 100
     private static let longBacklogLimit = Interval.seconds(120)
 
+    /// How long a lagging consumer may be idle, or leave a message waiting (`slo.consumer_idle`).
     private let limit: Interval
-    /// For each consumer, the newest message that waited at some earlier survey and still does.
+    /// For each lagging consumer, the offset that it has to reach: its room's last offset in the survey at `since`.
+    /// Once the consumer has reached it, the next survey sets a new one.
     private var awaited: [LaggingConsumer.ID: (offset: UInt64, since: Timestamp)] = [:]
 
     init(limit: Interval) { self.limit = limit }

@@ -12,10 +12,14 @@ import Primitives
 import Rooms
 import Tracing
 
-/// Says in one line each what is wrong with a node, and how to cure it. Every method returns nothing if all is well.
+/// Turns findings about a node into `Cause`s: lines for `vencejo status` that say what is wrong, and how to cure it.
+/// Every method returns an empty list if all is well.
+///
+/// A *condition* is an alert rule of `ConditionCatalogue`. The `see:` argument names the one whose runbook applies.
 package struct NodeCauses {
-    /// Fewer bad requests than this are chance, or the problem of a single client.
+    /// Fewer bad requests than this within `OutcomeJudge.window` are put down to chance, or to a single client.
     private static let fewRequests: UInt64 = 5
+    /// The maximum number of changes that `traffic` reports.
     private static let changesMax = 10
 
     let node: String
@@ -26,6 +30,10 @@ package struct NodeCauses {
 
     // MARK: Outcomes
 
+    /// Reports failed publishes and Redis commands, with their commonest reason.
+    ///
+    /// - Parameter isFailing: the verdict of `OutcomeJudge`. If no request has failed recently, the verdict rests on
+    ///   the node's own test message (`DeliveryProbe`).
     package func failures(_ recent: Outcomes, isFailing: Bool) -> [Cause] {
         let commonest = RequestFailure.allCases.max { recent[.failed($0)] < recent[.failed($1)] }
         guard recent.failed > 0, let commonest else {
@@ -50,6 +58,7 @@ package struct NodeCauses {
         }
     }
 
+    /// Reports API keys or tokens, if the node refuses more of them than it accepts.
     package func credentials(_ recent: Outcomes) -> [Cause] {
         Outcomes.Credential.allCases.compactMap { kind -> Cause? in
             let refused = recent[.refused(kind)]
@@ -65,7 +74,8 @@ package struct NodeCauses {
         }
     }
 
-    /// For each active condition, the newest event of each kind that may name its cause.
+    /// For each active condition, quotes the newest event of each kind that may explain it (`Condition.eventKinds`).
+    /// Events from more than two minutes before the condition began are ignored.
     package func evidence(for conditions: [ActiveCondition], in events: [StatusReport.Event]) -> [Cause] {
         conditions.flatMap { condition -> [Cause] in
             let kinds = ConditionCatalogue.all.first { $0.name == condition.name }?.eventKinds ?? []
@@ -103,6 +113,7 @@ package struct NodeCauses {
         }
     }
 
+    /// Reports the backend hooks for which more than half of the calls fail.
     package func hooks(_ recent: Outcomes) -> [Cause] {
         Hook.allCases.compactMap { hook -> Cause? in
             let failed = recent[.hookFailed(hook)]
@@ -132,6 +143,7 @@ package struct NodeCauses {
         }
     }
 
+    /// Names up to three of the stalled consumers, those with the highest lag.
     package func consumers(_ findings: ConsumerWatch.Findings) -> [Cause] {
         let worst: [String] = findings.worst.prefix(3).enumerated().map { row, consumer in
             let user = consumer.user.isEmpty ? "" : " of \(consumer.user)"
@@ -146,6 +158,7 @@ package struct NodeCauses {
         return worst.isEmpty ? [] : [Cause(.info, PrintableText.of(text), see: "ConsumersStalled")]
     }
 
+    /// Reports sudden rises and falls in traffic and errors.
     package func traffic(_ changes: [TrafficJudge.Change]) -> [Cause] {
         changes.prefix(NodeCauses.changesMax).map { change in
             let text =
@@ -164,6 +177,7 @@ package struct NodeCauses {
         ]
     }
 
+    /// Names the node's busiest room. `BusyRoomWatch` looks for it only during an alert that a busy room could cause.
     package func load(_ busiest: BusyRoomWatch.Finding?) -> [Cause] {
         guard let busiest else { return [] }
         let text =
@@ -198,6 +212,7 @@ package struct NodeCauses {
         return causes
     }
 
+    /// Warns when the Redis keys approach or reach `maxmemory` or the capacity of the node's memory.
     package func keys(_ memory: KeyMemory) -> [Cause] {
         guard memory.usage > ConditionCatalogue.keysNearLimit else { return [] }
         let (limit, cure) =
@@ -223,6 +238,7 @@ package struct NodeCauses {
         return faults.isUDPBlocked ? [Cause(.warning, text, see: "GossipBlocked")] : []
     }
 
+    /// - Parameter count: the node's starts after a crash or a kill in the last ten minutes.
     package func restarts(_ count: Int) -> [Cause] {
         let text =
             "\(node) has restarted \(count) times in ten minutes, each after a crash or a kill. Read the end of its "
@@ -259,7 +275,8 @@ package struct NodeCauses {
 
     // MARK: The cluster
 
-    /// Reports links whose round trip exceeds half the latency `objective`. A message crosses a link at least twice.
+    /// Reports links whose round trip exceeds half of `objective`, the target for a message's latency
+    /// (`slo.message_p95`). The limit is half because a message crosses a link at least twice.
     package func slowLinks(_ links: [LinkStatistics], objective: Interval) -> [Cause] {
         links.filter { $0.roundTrip * 2 > objective }.map { link in
             let text = "The link between \(node) and \(link.name) has a round trip of \(link.roundTrip.milliseconds) ms"
@@ -293,6 +310,7 @@ package struct NodeCauses {
             }
     }
 
+    /// In Redis mode, reports a round trip through Redis that exceeds half of `objective`, as `slowLinks` does.
     package func redis(roundTrip: Interval?, objective: Interval) -> [Cause] {
         guard let roundTrip, roundTrip * 2 > objective else { return [] }
         let text =
@@ -301,12 +319,14 @@ package struct NodeCauses {
         return [Cause(.warning, text, see: "LatencyHigh")]
     }
 
+    /// Warns that writes may have stopped everywhere: this region is not the primary, and the other one is silent.
     package func region(_ report: RegionReport?) -> [Cause] {
         guard let report, report.role != .primary, report.peerID != nil, !report.isInContact else { return [] }
         let text =
             "As far as \(node) knows, no region accepts writes: its own is not the primary, and the other one is "
             + "silent. Run `vencejo region status` in both"
-        // A standby cannot tell a lost primary from a broken link. A primary knows that it has stopped writing.
+        // A standby only warns, because it cannot tell a lost primary from a broken link. For a primary that is handing
+        // over, the cause is critical, because it knows that it has stopped writing.
         return [Cause(report.role == .handingOver ? .critical : .warning, text, see: "NoRegionWritable")]
     }
 

@@ -5,7 +5,8 @@ import Primitives
 import RESPServer
 import Sessions
 
-/// Numbers of requests, by what became of them.
+/// Counts of requests, credentials, new connections and hook calls, by what became of them. `OutcomeJudge` and
+/// `RefusalJudge` judge the node's health from these counts.
 package struct Outcomes: Equatable, Sendable {
     enum Credential: String, CaseIterable, Sendable {
         case apiKey = "api_key"
@@ -13,23 +14,26 @@ package struct Outcomes: Equatable, Sendable {
     }
 
     enum Kind: Hashable, Sendable {
+        /// A stored publish or a Redis command that its owner has answered.
         case served
         case failed(RequestFailure)
         case accepted(Credential)
         /// The credential does not match the node's secrets.
         case refused(Credential)
-        /// New connections. The gateway counts only completed handshakes. The Redis port counts every connection that
-        /// it accepts, including those that it then turns away.
+        /// New connections. The gateway (the port for web clients) counts only completed handshakes. The Redis port
+        /// counts every connection that it accepts, including those that it then turns away.
         case admitted(RefusalJudge.Port)
+        /// New clients that the node has refused.
         case turnedAway(RefusalJudge.Reason)
         case hookCalled(Hook)
         case hookFailed(Hook)
+        /// The total duration of a backend hook's calls.
         case hookMilliseconds(Hook)
     }
 
-    /// Has no zeros.
+    /// Kinds whose count is zero are left out.
     private var counts: [Kind: UInt64]
-    /// Why the last failed call of each hook has failed.
+    /// The cause of each backend hook's latest failure.
     var hookFailures: [Hook: String] = [:]
 
     init(_ counts: [Kind: UInt64] = [:]) { self.counts = counts.filter { $0.value > 0 } }

@@ -3,20 +3,22 @@ import HTTP
 import Primitives
 import Tracing
 
-/// A figure whose sudden change is worth an operator's look. See `TrafficJudge`.
+/// A figure, such as publishes per minute, whose sudden change is worth an operator's look. `TrafficJudge` watches its
+/// *level*: the increase per minute for a counter, and the average over a minute for a gauge.
 struct TrafficMeasure: Sendable {
-    /// The value of the label `kind`.
+    /// The value of the label `kind` in the metrics `traffic_fell`, `traffic_rose` and `errors_rose`.
     let name: String
-    /// `*` stands for the value of `label`.
+    /// What reports call the measure. `*` stands for the value of `label`.
     private let text: String
-    /// Their sum is the measure.
+    /// The names of the metrics whose sum is the measure.
     let metrics: [String]
-    /// Each value of this label is judged by itself.
+    /// A label of those metrics. Each of its values (a *detail*) is judged separately. Nil to judge only the total.
     let label: String?
     /// A fall is reported only if the usual level was at least this. Nil if falls are never reported.
     let minimumBeforeFall: Double?
     /// A rise is reported only if the new level is at least this. Nil if rises are never reported.
     let minimumAfterRise: Double?
+    /// Whether the measure counts errors, so that a rise is reported as `errors_rose` instead of `traffic_rose`.
     private(set) var isError = false
 
     private init(
@@ -47,9 +49,10 @@ struct TrafficMeasure: Sendable {
     /// The names of the measures that one busy room can change. An alert on one makes `BusyRoomWatch` find that room.
     static let ofRooms = ["publishes", "deliveries", "client_bytes"]
 
-    /// Whether to judge this value of `label`. The close codes 1000 and 1001 are left out, because they are no errors.
+    /// Whether to judge this value of `label`. The close codes 1000 and 1001 are left out, because they are normal.
     func includes(_ detail: String) -> Bool { label != "code" || !["1000", "1001"].contains(detail) }
 
+    /// Describes the measure for one value of `label`. An HTTP status or a close code is followed by its meaning.
     func text(_ detail: String) -> String {
         var meaning: String?
         if label == "status" { meaning = UInt16(detail).map { HTTPStatus($0).phrase } }

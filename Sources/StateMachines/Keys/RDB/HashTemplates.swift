@@ -1,18 +1,19 @@
 import Primitives
 
-/// The lists of field names that the hashes of an RDB file share, since Redis 8.10. Source: redis/librdb, pull request
-/// 107.
+/// The *templates* of an RDB file: lists of field names that its hashes share, since Redis 8.10. A hash then stores
+/// only a template's ID and its own values. Source: redis/librdb, pull request 107.
 package struct HashTemplates: Sendable {
-    /// A listpack of the template's ID and the values.
+    /// The RDB type of a hash that is stored as one listpack: the template's ID, then the values.
     package static let packedHash: UInt8 = 30
-    /// The template's ID, and a string for each value.
+    /// The RDB type of a hash that is stored as the template's ID, followed by a string for each value.
     package static let plainHash: UInt8 = 32
 
+    /// The field names, by template ID.
     private var fields: [UInt64: [[UInt8]]] = [:]
 
     package init() {}
 
-    /// Reads a template's ID and fields. Returns false if they are damaged.
+    /// Reads a template's ID and field names, and remembers them. Returns false if they are damaged.
     package mutating func add(_ reader: inout RDBReader) -> Bool {
         guard let id = reader.number(), let names = reader.length().flatMap({ reader.strings($0) }) else {
             return false
@@ -23,7 +24,8 @@ package struct HashTemplates: Sendable {
 
     package func fieldCount(of id: UInt64) -> Int? { fields[id]?.count }
 
-    /// Reads a hash that refers to a template. Returns its fields and values, which alternate.
+    /// Reads a hash of the type `packedHash` or `plainHash`. Returns its fields and values, which alternate, or nil if
+    /// it is damaged or its template is unknown.
     package func hash(_ type: UInt8, _ reader: inout RDBReader) -> [[UInt8]]? {
         if type == HashTemplates.plainHash {
             guard let names = reader.number().flatMap({ fields[$0] }) else { return nil }
@@ -35,8 +37,8 @@ package struct HashTemplates: Sendable {
 }
 
 extension RDBReader {
-    /// Reads a hash that brings its own template, as in a DUMP. Returns its fields and values, which alternate, or nil
-    /// for any other type.
+    /// Reads a hash that includes its own template, as in the payload of `DUMP`. Returns its fields and values, which
+    /// alternate, or nil if it is damaged or `type` is another RDB type.
     package mutating func templateHash(_ type: UInt8) -> [[UInt8]]? {
         let isPacked = type == RDBType.templateHashListpack.rawValue
         guard isPacked || type == RDBType.templateHash.rawValue, let form = number(), form <= 1,

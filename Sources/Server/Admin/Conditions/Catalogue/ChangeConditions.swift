@@ -1,5 +1,6 @@
-/// The conditions that compare a figure with its own recent past. They catch what no other condition expects, at the
-/// price of also reporting intended changes.
+/// The conditions (alert rules) that compare a figure with its own recent past. They catch faults that no other
+/// condition anticipates, at the price of also reporting intended changes. `TrafficJudge` computes the metrics
+/// `traffic_fell`, `traffic_rose` and `errors_rose`.
 enum ChangeConditions: ConditionGroup {
     static let all: [Condition] = [
         Condition(
@@ -38,10 +39,12 @@ enum ChangeConditions: ConditionGroup {
         ),
     ]
 
+    /// Holds while the node has a known fault that would explain the change, such as a link that is down.
     private static var isExplained: Signal { degraded.or(failing).or(redisDown).or(linkDown) }
 
-    /// A fall at one node may only mean that traffic has moved. A node also forgets its usual traffic when it restarts,
-    /// and so misses a fault that comes with a rolling restart.
+    /// The PromQL expressions of `ClusterTrafficFell`, one for each kind of traffic. They sum over all nodes, because a
+    /// fall at one node may only mean that traffic has moved. A node also forgets its usual traffic when it restarts,
+    /// so `TrafficFell` misses a fault that comes with a rolling restart.
     private static let flows: [String] = [
         fall("clients", of: "active_sessions", from: 10),
         fall("publishes", of: "publishes_accepted_total"),
@@ -59,7 +62,10 @@ enum ChangeConditions: ConditionGroup {
         fall("cache_hits", of: "keys_hits_total", from: 60),
     ]
 
-    /// - Parameter floor: a fall from this level or less says nothing. Counters are taken per minute.
+    /// Returns PromQL that holds while the cluster's total of `metric` is below a fifth of its usual level: the highest
+    /// level that the total has kept up for three minutes within the last 15 minutes.
+    ///
+    /// - Parameter floor: a fall is ignored unless the usual level is above this. For counters, it is per minute.
     private static func fall(_ kind: String, of metric: String, by label: String = "", from floor: Int = 20) -> String {
         let series = "\(metric){job=\"vencejo\"}"
         let isGauge = ["active_sessions", "blocked_clients", "resp_subscribers"].contains(metric)
