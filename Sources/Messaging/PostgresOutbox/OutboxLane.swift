@@ -1,11 +1,13 @@
 import Primitives
 import Rooms
 
-/// What an outbox's reader knows about one partition, and which steps it may send there. `OutboxPartitions` does the
-/// sending. A *step* is one API call in a row of the outbox's table.
+/// A *lane* is what the reader of a PostgreSQL outbox knows about one partition, and which steps it may send there.
+/// `OutboxPartitions` does the sending. A *step* is one request that a row of the outbox's table makes (`OutboxStep`),
+/// and a *batch* is one read of the table. Batches are numbered.
 ///
-/// Steps need a claim, which fences other readers, and must come from a batch that was read after the claim was
-/// granted. A temporary refusal closes the lane for the rest of the batch, so that no step overtakes the refused one.
+/// Before it sends steps, the reader must *claim* the partition, which fences other readers. The lane is then *open*
+/// for batches that are read after the claim was granted. A temporary refusal closes the lane for the rest of the
+/// batch, so that no step overtakes the refused one.
 struct OutboxLane {
     private enum Claim: Equatable {
         case missing
@@ -20,14 +22,17 @@ struct OutboxLane {
         case forgotten
         case upTo(id: Int64)
 
-        /// A former reader may have left receipts of any row, so they must stay until the table is empty. This id is
-        /// below the *floor* (the table's lowest id) only then, because an empty table's floor is `.max`.
+        /// A former reader may have left receipts of any row, so the receipts must stay until the table is empty.
+        /// `beginForgetting` waits until this id is below the *floor*, the table's lowest id. That happens only for an
+        /// empty table, whose floor is `.max`.
         static let unknown = Receipts.upTo(id: .max - 1)
     }
 
+    /// With `wait_for_standby`, rows stay in the table until the standby cluster has copied their steps. A *probe* asks
+    /// the partition how far it has applied its log, and how far the standby has copied it.
     private enum StandbyWait: Equatable {
         case copied
-        /// The first answer to a probe will name the log entry that the standby must reach.
+        /// The first answer to a probe will name the log index that the standby must reach.
         case needsIndex
         case awaiting(LogIndex)
     }
@@ -43,8 +48,8 @@ struct OutboxLane {
     /// How many steps a batch may send. A timeout sets the limit to one; any other answer raises it by one. Steps that
     /// have timed out are still queued, so repeating all of them would keep a slow partition overloaded forever.
     private var stepLimit = UInt64(UInt32.max)
-    /// The batch that follows a refusal for a full disk. It sends only steps that free space, which would otherwise
-    /// wait forever behind the refused step.
+    /// The number of the batch that follows a refusal for a full disk. That batch sends only steps that free space,
+    /// which would otherwise wait forever behind the refused step.
     private var removalBatch: UInt64?
     private var receipts = Receipts.unknown
     private var standby = StandbyWait.copied
@@ -64,8 +69,8 @@ struct OutboxLane {
         claimID = id
     }
 
-    /// The lane opens only for the next batch: `batch` may have rows that a former reader has deleted since, and whose
-    /// receipts the partition has forgotten.
+    /// Opens the lane from the next batch on. `batch` itself may have rows that a former reader has deleted since the
+    /// read. The partition may have forgotten their receipts, and would then publish them again.
     mutating func noteClaimGranted(in batch: UInt64) {
         assert(claim == .requested, "only its answer ends a request")
         claim = .held(firstBatch: batch + 1)
@@ -81,7 +86,7 @@ struct OutboxLane {
 
     /// Closes the lane for the rest of `batch`, or until it is claimed again if another reader has fenced this one.
     ///
-    /// - Parameter claimID: that of the refused request. A refusal under an earlier claim is ignored.
+    /// - Parameter claimID: the claim under which the refused request was sent. An earlier claim's refusal is ignored.
     mutating func close(after refusal: OutboxRefusal, claimID: UInt64, in batch: UInt64) {
         guard claimID == self.claimID, case .held = claim else { return }
         if isOpen(in: batch) { delay = refusal.delay }
@@ -92,7 +97,7 @@ struct OutboxLane {
 
     mutating func beginBatch() { steps = 0 }
 
-    /// Whether an open lane has room for the step in this batch.
+    /// Whether `stepLimit` and `removalBatch` allow the step in this batch. The caller checks `isOpen` first.
     func admits(_ step: OutboxStep, in batch: UInt64) -> Bool {
         steps < stepLimit && (step.onlyRemoves || removalBatch != batch)
     }
@@ -126,6 +131,7 @@ struct OutboxLane {
 
     var isCopied: Bool { standby == .copied }
 
+    /// Begins a wait for the standby, unless no step was answered since the last wait began.
     mutating func awaitStandby() {
         if exchange(&hasNewAnswers, with: false) { standby = .needsIndex }
     }

@@ -3,7 +3,7 @@ import ClusterConfiguration
 import Erasure
 import Primitives
 
-/// Carries a command's requests about erasure to the admin ports of the nodes in a configuration.
+/// Carries the command line's erasure requests (`ErasureCalls`) to the admin ports of the configured cluster's nodes.
 package struct AdminPorts: ErasureTransport {
     private let cluster: ClusterAdmin
 

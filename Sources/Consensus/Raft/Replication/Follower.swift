@@ -2,12 +2,16 @@ import Primitives
 
 /// The follower's side of replication: takes entries and commit indexes from the leader into the log.
 ///
-/// A replica that has lost acknowledged entries is repaired by the same messages, so its `LogIntegrity` is kept here.
+/// A replica that may have lost entries that it acknowledged is *faulty*. Ordinary appends repair it, so its
+/// `LogIntegrity` is kept here.
+///
 /// `RaftNode` has already accepted the sender of each message as the leader of `term`.
 struct Follower: Sendable {
     private(set) var integrity: LogIntegrity
 
-    /// - Parameter mayLackEnd: the log may lack the newest entries that this replica has acknowledged.
+    /// - Parameters:
+    ///   - isDamaged: some entries that this replica has acknowledged are unreadable.
+    ///   - mayLackEnd: the log may lack the newest entries that this replica has acknowledged.
     init(isDamaged: Bool, mayLackEnd: Bool) { integrity = LogIntegrity(isDamaged: isDamaged, mayLackEnd: mayLackEnd) }
 
     var isDamaged: Bool { integrity.isDamaged }
@@ -54,8 +58,8 @@ struct Follower: Sendable {
         output.acknowledge(through: request.lastIndex, to: sender, term: term)
     }
 
-    /// Takes the commit index of a heartbeat. A replica that may have lost acknowledged entries (`isFaulty`) asks the
-    /// leader for a repair instead, until the repair has started in this term.
+    /// Takes the commit index of a heartbeat. Until its repair has started in this term, a faulty replica instead asks
+    /// the leader to start over at the end of this log (`RaftLog.repairRequest`).
     func learn(
         commit: LogIndex,
         from sender: NodeID,

@@ -1,15 +1,17 @@
 import PeerProtocol
 import Primitives
 
-/// How far a change of the cluster's records is known to have spread.
+/// How far a change of the `ClusterRecords`, the replicated Redis users and revocations, is known to have spread.
 package struct RecordSpread: Equatable, Sendable {
-    /// The names of the members that may not have it.
+    /// The names of the members that may not have applied the change.
     package var unreached: [String]
-    /// False if the other members could not be asked, because the feature level is below 6.
+    /// Whether all members outside `unreached` are known to have the change. Below feature level 6, members cannot be
+    /// asked, so `unreached` lists only those that are down or suspected, and this is false if any other peer is up.
     package var isConfirmed: Bool
 }
 
-/// Asks the other members until they have applied a change of the records, such as a revocation. It runs on shard 0.
+/// Polls the other members until they have applied a change of the `ClusterRecords`, such as a revocation. It runs on
+/// shard 0.
 final class RecordConfirmations {
     private struct Wait {
         let revision: UInt64
@@ -18,8 +20,8 @@ final class RecordConfirmations {
         let done: (RecordSpread) -> Void
     }
 
-    /// Waiting longer is needless: a node that has been out of touch for this long holds back its clients while it
-    /// fetches the newest records (`AbsenceHold`).
+    /// How long to wait for the members' answers. Waiting longer is needless: a node that has been out of touch for
+    /// this long holds back its clients while it fetches the newest records (`AbsenceHold`).
     private static let timeout = Interval.seconds(2)
     private static let askInterval = Interval.milliseconds(20)
 
@@ -29,6 +31,8 @@ final class RecordConfirmations {
 
     init(_ context: ShardContext) { self.context = context }
 
+    /// Calls `done` once every reachable member has applied `revision` of the records, or after `timeout`. Below
+    /// feature level 6, it calls `done` at once.
     func begin(revision: UInt64, _ done: @escaping (RecordSpread) -> Void) {
         let own = context.settings.node
         guard context.featureLevel >= FeatureLevel.recordQueries else {
@@ -42,6 +46,7 @@ final class RecordConfirmations {
         tick()
     }
 
+    /// Takes a member's answer, the newest revision that it has applied.
     func receive(revision: UInt64, from node: NodeID) {
         for row in waits.indices where waits[row].revision <= revision { waits[row].confirmed.insert(node) }
         finishWaits()
@@ -60,7 +65,7 @@ final class RecordConfirmations {
     private func finishWaits() {
         for wait in exchange(&waits, with: []) {
             let lacking = context.control.members.filter { !wait.confirmed.contains($0.id) }
-            // A node without a link may be down for long, and must not delay every revocation.
+            // A node without a link may be down for a long time, and must not delay every revocation.
             if context.now < wait.deadline, lacking.contains(where: { context.isReachable($0.id) }) {
                 waits.append(wait)
             } else {

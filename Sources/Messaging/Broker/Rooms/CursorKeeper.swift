@@ -3,8 +3,8 @@ import Primitives
 import Raft
 import Rooms
 
-/// The owner's side of cursors: writes the positions of named consumers into the log, confirms to their relays
-/// (`CursorRelay`) that they are applied, and adds them to the replies to reads.
+/// The partition owner's side of *cursors*, the stored positions of named consumers. It writes cursor updates into the
+/// log, sends the relay (`CursorRelay`) a *receipt* once its updates are applied, and adds cursors to read replies.
 final class CursorKeeper {
     /// `RoomOwner` holds this keeper, and so outlives it.
     private unowned let owner: RoomOwner
@@ -27,8 +27,10 @@ final class CursorKeeper {
 
     // MARK: Writing
 
-    /// - Parameter node: the node whose relay sent the updates. The relay may later ask for a *receipt*, which confirms
-    ///   that they are applied.
+    /// Adds the updates to the entry that the owner is about to propose.
+    ///
+    /// - Parameter node: the node whose relay sent the updates, and may later ask for a receipt. Nil if they do not
+    ///   come from a relay.
     func receive(_ message: [CursorUpdate], from node: NodeID? = nil) {
         guard owner.acceptsWrites else { return }
         starts.noteApplied(owner.withState { $0.applied })
@@ -44,6 +46,7 @@ final class CursorKeeper {
         for update in new { starts.noteCreation(update, behind: owner.unproposedEntries) }
     }
 
+    /// Whether the consumer has a cursor in the room's current epoch.
     private func hasCursor(for update: CursorUpdate) -> Bool {
         owner.withState {
             $0.cursor(update.consumer, in: update.room) != nil
@@ -60,8 +63,8 @@ final class CursorKeeper {
 
     var owesReceipts: Bool { !receipts.isEmpty }
 
-    /// Takes a relay's request for a receipt, and answers it once the cursors that the node has sent are applied.
-    /// Returns false if there are none to wait for, in which case the caller answers.
+    /// Holds a relay's request for a receipt, and answers it once the updates that `node` has sent are applied. Returns
+    /// false if `node` has sent no updates since its last request, in which case the caller answers.
     func holdReceipt(_ token: UInt64, for node: NodeID) -> Bool {
         let lastIndex = owner.replica.raft.lastIndex
         guard receipts.hold(token, for: node, unproposed: owner.unproposedEntries, lastIndex: lastIndex) else {

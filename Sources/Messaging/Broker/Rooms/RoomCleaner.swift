@@ -2,10 +2,10 @@ import Hubs
 import Primitives
 import Rooms
 
-/// Proposes the commands with which an owner's partition forgets things: those that remove expired messages, and those
-/// that delete empty rooms. Both kinds of work run in steps, within the shard's budget.
+/// Proposes, for a partition's owner, the commands that remove expired messages and those that delete empty rooms. Both
+/// kinds of work run in steps (`PacedTask`), within the shard's `WorkBudget`.
 final class RoomCleaner {
-    /// `RoomOwner` holds this cleaner, and a step that waits for the work budget holds the `RoomOwner`.
+    /// `unowned` is safe: `RoomOwner` holds this cleaner, and a step that waits for the budget holds the `RoomOwner`.
     private unowned let owner: RoomOwner
     private let context: ShardContext
     private var deletions = RoomDeletions()
@@ -27,13 +27,14 @@ final class RoomCleaner {
     /// command expires all rooms that are due.
     var expiresInSteps: Bool { context.control.featureLevel >= FeatureLevel.pacedExpiry }
 
-    /// Call it at every tick.
+    /// Requests another step of expiry if the last one left rooms that were due. Call it at every tick.
     func continueExpiry() { if hasMoreExpired { expiring.request(for: owner, step: expire) } }
 
     func expireIfDue() { if needsExpiry { expiring.request(for: owner, step: expire) } }
 
-    /// Whether to propose an expiry. That needs something to be due, so that an idle partition writes no entries. It is
-    /// checked once per housekeeping interval, or once per Raft tick in a partition near its limit of rooms.
+    /// Whether to propose an expiry, which also looks for relays that have gone silent. Something must be due, so that
+    /// an idle partition writes no needless entries. An expiry begins at most once per `BrokerSettings.housekeeping`,
+    /// or once per Raft tick in a partition near its limit of rooms.
     private var needsExpiry: Bool {
         let since = now - owner.lastHousekeeping
         if since >= context.settings.housekeeping {
@@ -46,7 +47,7 @@ final class RoomCleaner {
         return owner.withState { $0.isExpiryDue(at: time) }
     }
 
-    /// Proposes to remove what has expired, and returns the units of work.
+    /// Proposes to remove what has expired. `limit` and the result, the work done, are in units of the `WorkBudget`.
     private func expire(limit: Int) -> Int {
         let (slots, units) = owner.state.expiredSlots(at: owner.timeOfEntry(), limit: limit)
         hasMoreExpired = expiresInSteps && units >= limit
@@ -66,16 +67,19 @@ final class RoomCleaner {
     /// A command that deletes rooms was applied.
     func roomsWereDeleted() { deletions.ended() }
 
-    /// Whether a node may register its subscribers' room. False while the room may be about to be deleted.
+    /// Whether a node may *register* the room, that is, tell this owner that it has subscribers there. False while the
+    /// room may be about to be deleted; the owner then answers `.busy`.
     func mayRegister(_ room: RoomName) -> Bool { deletions.mayRegister(room, owner.state, owner.audience) }
 
-    /// - Parameter isPressing: the partition is near its limit of rooms.
+    /// - Parameter isPressing: the partition is near its limit of rooms, so empty rooms are deleted without the grace
+    ///   period `BrokerSettings.vacancy`.
     func deleteRoomsIfDue(isPressing: Bool) {
         guard mayDeleteRooms(isPressing: isPressing) else { return }
         deleting.request(for: owner) { [self] _ in deleteRooms(isPressing: isPressing) }
     }
 
-    /// Each of these publishes may create a room. If that could exceed the limit, empty rooms are deleted first.
+    /// Deletes empty rooms at once if the partition is too near its limit of rooms for this many publishes, each of
+    /// which may create a room.
     func makeSpace(for publishes: Int) {
         let mayFill = owner.withState {
             $0.roomLimit - $0.roomCount < 2 * publishes && $0.format >= PartitionFormat.deletion
@@ -83,7 +87,7 @@ final class RoomCleaner {
         if mayFill { context.hub.budget.spend(deleteRooms(isPressing: true), on: .cleanup) }
     }
 
-    /// Returns the units of work.
+    /// Proposes to delete the rooms that are due, and returns the work done, in units of the `WorkBudget`.
     private func deleteRooms(isPressing: Bool) -> Int {
         guard mayDeleteRooms(isPressing: isPressing) else { return 0 }
         let (commands, visited) = deletions.next(

@@ -4,18 +4,20 @@ import Erasure
 import Logging
 import Primitives
 
-/// This node's part in erasure: it answers the requests of others, and finishes the erasures of its partitions.
+/// This node's part in erasing messages. `calls` answers the requests of the command line and of other nodes, and
+/// `finish` completes erasures in the background.
 struct NodeErasure: Sendable {
     let calls: ErasureCalls
     private let host: NodeBackupHost
 
-    /// - Parameter checkpoints: the folder with the checkpoints of backups.
+    /// - Parameter checkpoints: the folder in which running backups keep hard links to the log's files.
     init(_ host: NodeBackupHost, checkpoints: String) {
         self.host = host
         calls = ErasureCalls(host, checkpoints: checkpoints)
     }
 
-    /// Runs until the task is cancelled. Does nothing on the temporary node that `vencejo restore` starts on a backup.
+    /// Runs this node's `ErasureFinisher` until the task is cancelled. Does nothing on the temporary node that
+    /// `vencejo restore` starts on a backup.
     func finish(using dispatcher: AdminDispatcher) async {
         guard !host.isBackupViewer else { return }
         var finisher = ErasureFinisher(host, MeshTransport(host: host, dispatcher: dispatcher), host.node.setup.logger)
@@ -25,6 +27,7 @@ struct NodeErasure: Sendable {
 
 extension NodeBackupHost: ErasureHost {}
 
+/// Carries the finisher's requests to other members over the mesh, and answers those for this node directly.
 private struct MeshTransport: ErasureTransport {
     let host: NodeBackupHost
     let dispatcher: AdminDispatcher

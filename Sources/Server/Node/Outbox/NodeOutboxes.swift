@@ -14,7 +14,8 @@ final class NodeOutboxes: Sendable {
     /// Nil once the node has stopped.
     private let running = Lock<[NodeOutbox]?>([])
 
-    /// Call it when the shards can serve every method of the server API.
+    /// Starts the outboxes, and follows reloads of the configuration. A row can call methods of the HTTP API, so create
+    /// this only once the shards can serve all of them.
     init(_ node: NodeRuntime, _ shards: BrokerShards, _ relay: AdminRelay?) {
         self.node = node
         self.shards = shards
@@ -25,8 +26,8 @@ final class NodeOutboxes: Sendable {
         node.setup.live.follow { [self] running, _ in { self.adopt(running.postgresOutboxes) } }
     }
 
-    /// Replaces the readers whose settings have changed. A new reader may send a row again, but the partitions
-    /// recognize the row and do not publish it twice.
+    /// Starts, stops and replaces outboxes so that they match `sections`. A replacement may send a row again, but the
+    /// partitions of stored rooms recognize the row and do not publish it twice.
     private func adopt(_ sections: [PostgresOutboxSection]) {
         let map = shards.runtimes[0].broker.settings.hub.map
         running.withLock { running in
@@ -53,7 +54,7 @@ final class NodeOutboxes: Sendable {
     func stop() async {
         for outbox in running.withLock({ $0.take() }) ?? [] {
             outbox.stop()
-            // This waits for the outbox's loop.
+            // `stop` only queues work on the outbox's event loop. `sample` queues behind that work, and so awaits it.
             _ = await outbox.sample()
         }
     }

@@ -3,12 +3,13 @@ import Locks
 import Primitives
 import Rooms
 
-/// Finds the node's busiest room, but only while an alert is active that a busy room could cause.
+/// Finds the node's busiest room by published bytes, but only while an alert is active that a busy room could cause.
 package final class BusyRoomWatch: Sendable {
     package struct Finding: Sendable {
+        /// The name of the alert that the room may explain.
         let condition: String
         let room: RoomName
-        /// In one second.
+        /// `messages` and `bytes` count what was published to the room during the one second of the measurement.
         let messages: Int
         let bytes: Int
         /// The room's last measured message had no subscribers.
@@ -21,7 +22,8 @@ package final class BusyRoomWatch: Sendable {
 
     package var busiest: Finding? { current.withLock { $0 } }
 
-    /// Takes a second if it has to measure.
+    /// Updates `busiest`. If a busy room could cause one of the active alerts in `conditions`, this measures all shards
+    /// for one second. Otherwise it clears `busiest` and returns at once.
     package func measure(_ probes: [ShardProbe], for conditions: [ActiveCondition]) async {
         let condition = conditions.first {
             $0.command == ConditionCatalogue.busyRoomsCommand

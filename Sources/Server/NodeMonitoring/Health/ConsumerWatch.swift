@@ -5,13 +5,15 @@ import Locks
 import Primitives
 import Rooms
 
-/// Surveys the named consumers of the rooms that this node owns, for a `ConsumerJudge`.
+/// Finds stalled consumers. It periodically lists the lagging named cursors in the rooms that this node owns, and a
+/// `ConsumerJudge` decides which of their consumers have stalled.
 package final class ConsumerWatch: Sendable {
     package struct Findings: Sendable {
+        /// The number of stalled consumers.
         package var count = 0
-        /// Those with the highest lags.
+        /// The stalled consumers with the most waiting messages, at most `listed` of them.
         package var worst: [StalledConsumer] = []
-        /// By row in `worst`: the message that the consumer keeps failing at.
+        /// By index in `worst`: the failed attempts at the consumer's next message, if there was more than one.
         var failures: [Int: FailedAttempts] = [:]
     }
 
@@ -25,7 +27,9 @@ package final class ConsumerWatch: Sendable {
 
     package var findings: Findings { current.withLock { $0 } }
 
-    /// Runs until the task is cancelled.
+    /// Updates `findings` until the task is cancelled. Returns at once in Redis mode, or if `limit` is zero.
+    ///
+    /// - Parameter limit: how long a consumer may leave a message waiting (`slo.consumer_idle`).
     package func run(_ probes: [ShardProbe], partitions: Int, limit: Interval) async {
         guard limit > .zero, probes.first?.broker != nil else { return }
         let pause = Duration.nanoseconds(min(ConsumerWatch.interval, max(limit, .seconds(5))).nanoseconds)
@@ -41,7 +45,8 @@ package final class ConsumerWatch: Sendable {
         }
     }
 
-    /// Finds the consumers that lag. Each partition is read in a separate call, so that no shard is blocked for long.
+    /// Finds the consumers that lag, and among them those that have failed more than once at their next message. Each
+    /// partition is read in a separate call, so that no shard is blocked for long.
     private func survey(
         _ probes: [ShardProbe],
         partitions: Int

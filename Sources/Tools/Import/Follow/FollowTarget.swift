@@ -1,7 +1,10 @@
 import RESP
 import RedisImport
 
-/// The Redis or Valkey server that an export keeps up to date.
+/// The Redis or Valkey server that `vencejo export --follow` keeps up to date.
+///
+/// Keys are written in batches, by a script that refuses to write if anybody else has (`GuardedWrites`). The script
+/// keeps a *record* in a key on the server, which includes the server's `run_id` and the number of the last batch.
 final class FollowTarget {
     private(set) var client: BlockingRedisClient
     private let script: [UInt8]
@@ -11,13 +14,16 @@ final class FollowTarget {
     private var libraries: Set<[UInt8]>?
     /// The number of the first batch that was sent after `libraries` were installed.
     private var firstBatchAfterLibraries = 0
+    /// Digests of the confirmed writes, against which `reconnect` checks a server that has restarted.
     private var copied = CopiedKeys()
     /// The number of the last batch of writes that was sent. Batches are numbered from 1.
     private var sent = 0
     /// The changes of the last batch, until the server confirms them.
     private var unconfirmed: [CopiedKeys.Change] = []
 
-    /// - Parameter replaces: the server may have keys that no export has written.
+    /// Connects, checks that the server can be a target, and stores the record.
+    ///
+    /// - Parameter replaces: accept a server that has keys or function libraries but no record (`--replace`).
     init(_ endpoint: RedisEndpoint, replaces: Bool) throws(FollowFailure) {
         client = try FollowTarget.connect(endpoint)
         guard try client.info("vencejo_version").isEmpty else { throw .fatal("\(endpoint.name) is a Vencejo node") }
@@ -43,6 +49,8 @@ final class FollowTarget {
         do { return try BlockingRedisClient(endpoint) } catch { throw .interrupted("\(endpoint.name): \(error)") }
     }
 
+    /// Connects again. Throws `conflict` unless the server has only what this export wrote. A server that has restarted
+    /// may lack the newest batches, or all keys.
     func reconnect() throws(FollowFailure) {
         client = try FollowTarget.connect(client.endpoint)
         evictions = try client.info("evicted_keys", in: "stats")
@@ -65,6 +73,7 @@ final class FollowTarget {
         try write(GuardedWrites(), .restarted)
     }
 
+    /// Whether the server's keys and values are exactly those in `copied`, apart from keys that have expired.
     private func hasOnlyCopiedKeys() throws(FollowFailure) -> Bool {
         var missing = copied
         for database in try client.keyCounts().keys {
@@ -92,7 +101,8 @@ final class FollowTarget {
 
     private func confirmWrites() { copied.apply(exchange(&unconfirmed, with: []), number: sent) }
 
-    /// Without any writes, this only checks that nobody else has written.
+    /// Sends a batch, and throws `conflict` if somebody else has written. An empty batch with the default `start` only
+    /// makes that check.
     func write(_ writes: GuardedWrites, _ start: GuardedWrites.Start = .unchanged) throws(FollowFailure) {
         if start != .unchanged || !writes.changes.isEmpty {
             sent += 1
@@ -118,7 +128,7 @@ final class FollowTarget {
         )
     }
 
-    /// Fails if the server has evicted keys, or its libraries have changed. The script of `write` notices neither.
+    /// Throws if the server has evicted keys, or its libraries have changed. The script in `write` notices neither.
     func check() throws(FollowFailure) {
         try checkEvictions()
         guard let libraries else { return }
@@ -126,7 +136,7 @@ final class FollowTarget {
     }
 
     private func checkEvictions() throws(FollowFailure) {
-        // A reset of the statistics is no eviction.
+        // A count that has changed to 0 means that the statistics were reset, not that keys were evicted.
         guard ![evictions, "0"].contains(try client.info("evicted_keys", in: "stats")) else { return }
         throw .fatal("\(client.endpoint.name) evicts keys, so it cannot hold them all. Raise its maxmemory")
     }
@@ -135,6 +145,8 @@ final class FollowTarget {
         Set(try client.require("FUNCTION", "LIST", "WITHCODE").elements?.compactMap { $0.elements?.last?.bytes } ?? [])
     }
 
+    /// Replaces all of the server's function libraries.
+    ///
     /// - Parameter dump: the result of FUNCTION DUMP.
     func replaceFunctions(with dump: [UInt8]) throws(FollowFailure) {
         try write(GuardedWrites())
@@ -142,11 +154,11 @@ final class FollowTarget {
         libraries = try readLibraries()
         firstBatchAfterLibraries = sent + 1
         // Stores `firstBatchAfterLibraries` in the server's record, so that `reconnect` can tell whether a restart has
-        // kept the libraries. An empty batch is stored only if its start is not `.unchanged`.
+        // kept the libraries. An empty batch would not update the record with `.unchanged`, hence `.restarted`.
         try write(GuardedWrites(), .restarted)
     }
 
-    /// The number of keys in each database that has any, without the export's own.
+    /// The number of keys in each database that has any, not counting the key of the record.
     func keyCounts() throws(FollowFailure) -> [Int: Int] {
         var counts = try client.keyCounts()
         counts[0, default: 0] -= 1

@@ -4,28 +4,31 @@ import JSON
 import Primitives
 import Rooms
 
-/// Turns the lifecycle room into the channel events of one Pusher app's webhook. When the app's `room_prefix` changes,
-/// it sends the events that correct the receiver's list of occupied channels. The prefix can change by a reload, a
-/// restart, or a failover to a node with another configuration file.
+/// Turns the messages of the lifecycle room (`LifecycleEvents`) into the channel events of one Pusher app's webhook,
+/// which a `RoomForwarder` delivers. When the app's `room_prefix` changes, this type adds the events that correct the
+/// receiver's list of occupied channels. The prefix can change by a reload, a restart, or a failover to a node with
+/// another configuration file.
 ///
-/// The lifecycle room's table has a row for each prefix under which the receiver may have been sent events. Before a
-/// node sends anything, it writes the row of its own prefix. It then reports the channels under all other prefixes as
-/// vacated, and removes those prefixes' rows. A crash may interrupt any step. Confined to the edge's thread.
+/// The lifecycle room's table (`LifecycleTable`) has a row for each prefix under which the receiver may have been sent
+/// events. Before a node sends anything, it *adopts* its own prefix by writing that prefix's row. It then reports the
+/// channels under all other prefixes as vacated, and *releases* those prefixes by removing their rows. If a crash
+/// interrupts a step, the room's next owner starts over from the rows. Confined to the edge's thread.
 package final class PusherOccupancy {
     private enum State {
         /// Another shard or node owns the room.
         case idle
         /// Has written the row of its own prefix, and waits until the table has that row at an offset above `beyond`.
         case adopting(beyond: UInt64, nextWrite: Instant)
-        /// Until the change has been delivered.
+        /// Waits until the forwarder is done with the message that carries the change's events.
         case changing(Change)
-        /// Until the rows of the former prefixes are gone. A busy node may refuse their removal.
+        /// Repeats the removal of the former prefixes' rows until they are gone, because a busy node may refuse it.
         case releasing([Row], nextWrite: Instant)
         case steady
     }
 
+    /// A switch from the former prefixes to this node's.
     private struct Change {
-        /// The last message to which the former prefixes apply. It carries `events`.
+        /// The offset of the last message to which the former prefixes apply. That message carries `events`.
         let offset: UInt64
         let formerRows: [Row]
         /// Report the channels that were occupied at `offset`: as vacated under the former prefixes, and then as
@@ -37,13 +40,15 @@ package final class PusherOccupancy {
 
     /// The name of the JSON member in which `annotate` adds the app's events to a lifecycle message.
     private static let member = "pusher_events"
+    /// How long to wait before repeating a write whose effect the table does not show yet.
     private static let writePause = Interval.seconds(2)
 
-    /// A reload sets it, and it applies from the next tick.
+    /// A reload replaces these settings. `prefix` follows at the next tick.
     package var app: PusherApp.Settings
     private var prefix: [UInt8]
     private let room: RoomName
     private let edge: ClientEdge
+    /// Returns nil unless this shard owns `room`.
     private let table: () -> LifecycleTable?
     /// The common start of the keys of the app's rows. Each key continues with a room prefix.
     private let keyStart: [UInt8]
@@ -62,11 +67,12 @@ package final class PusherOccupancy {
     package func configure(_ settings: inout RoomForwarder.Settings) {
         settings.rewrite = annotate
         // A former owner forwards until its next tick, and could acknowledge the message to which its successor
-        // attaches the events of a prefix change. `table` is nil on a former owner, which stops it at once.
+        // attaches the events of a prefix change. `table()` is nil on a former owner, so its forwarder stops at once.
         settings.mayTake = { [table] offset in table()?.lastOffset ?? 0 >= offset }
     }
 
-    /// Call it instead of the forwarder's own `tick`.
+    /// Advances the state and ticks the forwarder, which may send only once the prefix is adopted. Call this instead of
+    /// the forwarder's own `tick`.
     package func tick(_ forwarder: RoomForwarder, isOwner: Bool) {
         if isOwner, prefix == app.roomPrefix {
             advance(forwarder)
@@ -127,7 +133,7 @@ package final class PusherOccupancy {
         return found
     }
 
-    /// The final tab keeps the key of an empty prefix apart from `keyStart`.
+    /// The key of a prefix's row, or `keyStart` for nil. The final tab keeps an empty prefix apart from `keyStart`.
     private func key(_ prefix: [UInt8]?) -> [UInt8] { keyStart + (prefix.map { $0 + "\t".utf8 } ?? []) }
 
     /// Writes the row of this node's prefix, even if it exists. That changes the row's offset, so a former owner's late
@@ -139,7 +145,8 @@ package final class PusherOccupancy {
         state = .adopting(beyond: offset, nextWrite: edge.context.loop.now + PusherOccupancy.writePause)
     }
 
-    /// If the owner changes before this is done, the next one repeats the change.
+    /// Removes the rows of former prefixes. If the room's owner changes before they are gone, the next owner sends the
+    /// events of the prefix change again.
     private func release(_ rows: [Row]) {
         for row in rows {
             let message = MessageBody(removing: key(row.prefix), payload: event("prefix_released", row.prefix))
@@ -177,7 +184,8 @@ package final class PusherOccupancy {
         return (annotated + "]}".utf8)[...]
     }
 
-    /// Returns the events of a forwarded message. The dead letters of 0.5.0 are not annotated.
+    /// Returns the events that `annotate` has added to a forwarded message. Dead letters written by version 0.5.0 lack
+    /// them, so their event is derived from the message, under the app's current prefix.
     package static func events(in message: [UInt8], of app: PusherApp.Settings) -> [[UInt8]] {
         if let events = (try? JSONMembers(message))?.valueTexts(member) { return events }
         let event = PusherWebhookEvent(lifecycle: message, roomPrefix: app.roomPrefix)
