@@ -8,15 +8,17 @@ struct OutboxLag {
     private var lastRead: Instant
     /// The age of the oldest waiting row at `lastRead`. Nil if no row can be waiting.
     private var age: Interval?
+    /// The first row of the last read.
     private var firstRow: OutboxRowKey?
 
     init(at now: Instant) { lastRead = now }
 
     func value(at now: Instant) -> Interval { age.map { $0 + (now - lastRead) } ?? .zero }
 
-    /// Takes the first waiting rows of the table.
+    /// Updates the estimate from the rows that a read has found at the start of the table.
     mutating func note(_ rows: [OutboxRow], at now: Instant) {
-        // A row that stays first keeps ageing by our clock, so that a `created_at` in the future cannot hide it.
+        // A row that stays first keeps ageing by this node's clock, so that a `created_at` in the future cannot hide
+        // how long the row has waited.
         let observed: Interval = firstRow == rows.first?.key ? value(at: now) : .zero
         let oldest: UInt64? = rows.map(\.ageMilliseconds).max()
         age = oldest.map { max(observed, Interval.milliseconds(min($0, OutboxLag.maxAgeMilliseconds))) }
@@ -24,7 +26,8 @@ struct OutboxLag {
         lastRead = now
     }
 
-    /// The reader is held up, so a row may have been waiting ever since the last read, even if that found none.
+    /// Notes that the reader is held up. The estimate then grows even if the last read found no rows, because a row may
+    /// have arrived just after that read.
     mutating func noteDelay() {
         if age == nil { age = Interval.zero }
     }

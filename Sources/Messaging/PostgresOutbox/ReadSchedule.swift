@@ -2,20 +2,22 @@ import Primitives
 
 /// Decides when an outbox's reader reads its table next. Only one read is under way at a time.
 ///
-/// A read follows the last one at once while there is work, and after `PollPace`'s pause otherwise. A notification cuts
-/// that pause short. When the table cannot be read, or a row's API call must be repeated, the retries back off
-/// exponentially.
+/// A read follows the last one at once while there is work, and after `PollPace`'s pause otherwise. A notification from
+/// PostgreSQL cuts that pause short. When the table cannot be read, or a row's API call must be repeated, the retries
+/// back off exponentially.
 struct ReadSchedule {
     private enum State: Equatable {
+        /// The next read is due at `until`, or already at `ifWoken` if `isWoken` is set.
         case waiting(until: Instant, ifWoken: Instant)
         /// The table is being read, or the rows of that read are being carried out.
         case reading
     }
 
     private static let backoff = Backoff(first: .milliseconds(10), longest: .seconds(1))
-    /// Bounds the counter. The back-off has reached its longest pause well before.
+    /// Bounds `retries`. The back-off reaches its longest pause well before this many.
     private static let maxRetries = 16
-    /// The longest back-off after a wake-up. A row that has to be retried must not delay new rows for other rooms.
+    /// The longest back-off once `wake` has been called. It is short, so that a row that has to be retried does not
+    /// delay new rows for other rooms.
     private static let wokenBackoff = Interval.milliseconds(50)
 
     private var state = State.waiting(until: .zero, ifWoken: .zero)
@@ -35,6 +37,7 @@ struct ReadSchedule {
         pace.noteNotification(at: now)
     }
 
+    /// A read has found rows.
     mutating func noteRows(at now: Instant) { pace.noteRows(at: now) }
     mutating func noteFinishedRow() { retries = 0 }
 
@@ -46,6 +49,8 @@ struct ReadSchedule {
         return true
     }
 
+    /// Ends a read that need not be repeated. The next one is due at once, unless `isIdle`.
+    ///
     /// - Parameter isIdle: the read has found no rows, and none are ready to be deleted.
     mutating func endRead(isIdle: Bool, at now: Instant) {
         assert(state == .reading, "each read ends once")

@@ -1,10 +1,11 @@
 import Rooms
 
-/// How far a reader has got with the rows that may still be in the table.
+/// How far an `OutboxReader` has got with the rows that may still be in its table. Each row is an API call of one or
+/// more *steps*, such as the publish to one room of a broadcast.
 ///
-/// A migration of the table changes the digests that identify rows. Below feature level 6, partitions would take a
-/// migrated row for a new one. The reader therefore recognizes the row by its `OutboxCreation`, and does not repeat the
-/// steps whose outcome it already knows.
+/// A schema migration of the table changes the digests that identify rows (`OutboxRowKey`). Below feature level 6,
+/// partitions would take a migrated row for a new one, and publish it again. The reader therefore recognizes the row by
+/// its `OutboxCreation`, and does not repeat the steps whose outcome it already knows.
 struct RowsInProgress {
     private struct Entry {
         let key: OutboxRowKey
@@ -12,9 +13,10 @@ struct RowsInProgress {
         let progress: OutboxBatch.Progress
     }
 
+    /// By the row's ID.
     private var entries: [Int64: Entry] = [:]
 
-    /// Returns what has been done for the row so far, and remembers it in its current form.
+    /// Returns what has been done for the row so far, and remembers the row's current key and creation.
     mutating func progress(of row: OutboxRow) -> OutboxBatch.Progress {
         var progress = OutboxBatch.Progress()
         if let known = entries[row.key.id] {
@@ -25,10 +27,12 @@ struct RowsInProgress {
         return progress
     }
 
-    /// Reopens the steps that have receipts, so that they are sent again. The receipts prevent a second effect.
+    /// Reopens the steps for which a partition keeps an `OutboxReceipt`, so that they are sent again. The partition
+    /// recognizes each by its receipt, so none takes effect twice.
     func repeatReceipts() { for entry in entries.values { entry.progress.repeatReceipts() } }
 
-    /// Forgets the rows that are gone. A deletion names a row by its digest, so it misses one that has been migrated.
+    /// Forgets the rows that are gone from the table, given the `page` that was read after deleting `keys`. A deletion
+    /// names a row by its digest, so a row that has been migrated stays in the table, and must be remembered.
     mutating func note(_ page: OutboxPage, afterDeleting keys: [OutboxRowKey]) {
         for key in keys where !page.undeleted.contains(key.id) {
             guard let known = entries[key.id], known.key == key else { continue }

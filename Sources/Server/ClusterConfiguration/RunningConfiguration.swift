@@ -1,8 +1,8 @@
 /// The configuration in force on a node: the file as read at startup, with the reloaded changes that need no restart.
 ///
 /// The *application's settings* (namespaces, webhooks and the others in `adoptingApplication`) depend on each other, so
-/// a reload takes all of them or none. Secrets and certificates are left out, because their components follow the file
-/// themselves.
+/// a reload takes all of them or none. The limits in `adoptingLimits` are taken either way. Certificates and the node's
+/// own secrets keep their startup values here, because the components that use them read each reloaded file themselves.
 package struct RunningConfiguration: Sendable {
     private static let applicationTables = ["namespace", "webhook", "pusher_app", "key_category", "postgres_outbox"]
 
@@ -10,7 +10,7 @@ package struct RunningConfiguration: Sendable {
     /// The file whose application settings are in force.
     private var application: ClusterConfiguration
     package private(set) var current: ClusterConfiguration
-    /// Why the application's settings of the last file need a restart.
+    /// Why the application's settings of the last reloaded file need a restart. Nil if they are in force.
     package private(set) var obstacle: String?
 
     package init(_ atStart: ClusterConfiguration) { (self.atStart, application, current) = (atStart, atStart, atStart) }
@@ -28,6 +28,8 @@ package struct RunningConfiguration: Sendable {
         return next
     }
 
+    /// Returns why the application's settings of the file `new` need a restart, or nil if they do not. `wanted` is the
+    /// configuration that would be in force with them.
     private func obstacle(to wanted: ClusterConfiguration, of new: ClusterConfiguration) -> String? {
         if current.auth.knowsUsers, !wanted.auth.knowsUsers { return "they remove the last means of authentication" }
         if new.auth.knowsUsers, !wanted.auth.knowsUsers { return "they rely on authentication that is not on yet" }
@@ -55,6 +57,7 @@ extension ClusterConfiguration {
         return list.problems
     }
 
+    /// Returns this configuration with the application's settings of `new`.
     fileprivate func adoptingApplication(of new: ClusterConfiguration) -> ClusterConfiguration {
         var running = self
         running.namespaces = new.namespaces
@@ -66,7 +69,8 @@ extension ClusterConfiguration {
         }
         running.keyCategories = new.keyCategories
         running.postgresOutboxes = new.postgresOutboxes
-        // The standard profile keeps its startup values, because clients were told its interval when they connected.
+        // The standard heartbeat profile keeps its startup values, because clients were told its interval when they
+        // connected.
         let standard = heartbeats.first { $0.name == HeartbeatProfile.standard.name } ?? .standard
         running.heartbeats = new.heartbeats.map { $0.name == standard.name ? standard : $0 }
         running.gateway.rpcURL = new.gateway.rpcURL
@@ -87,7 +91,8 @@ extension ClusterConfiguration {
         return running
     }
 
-    /// Buffers were sized for `limits.max_size` at startup, so it cannot grow beyond that.
+    /// Returns this configuration with the rate limits and message size limits of `new`. `limits.max_size` cannot grow
+    /// beyond its value at startup, because buffers were sized for that value.
     package func adoptingLimits(of new: ClusterConfiguration) -> ClusterConfiguration {
         var running = self
         running.limits.maxSize = min(limits.maxSize, new.limits.maxSize)
@@ -114,7 +119,8 @@ extension ClusterConfiguration {
         return running
     }
 
-    /// Takes the secrets that are checked against other settings, or compared between nodes.
+    /// Returns this configuration with those secrets of `new` that are validated against other settings, or compared
+    /// between nodes.
     package func adoptingSecrets(of new: ClusterConfiguration) -> ClusterConfiguration {
         var running = self
         running.cluster.secret = new.cluster.secret

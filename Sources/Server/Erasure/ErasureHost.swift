@@ -3,7 +3,7 @@ import ClusterConfiguration
 import Hubs
 import LogStorage
 
-/// What erasure needs from the running node. All members can be used from any thread.
+/// What erasure (`vencejo erase`) needs from the running node. Safe to use from any thread.
 package protocol ErasureHost: Sendable {
     var configuration: ClusterConfiguration { get }
     /// This node's entry in the configuration.
@@ -18,13 +18,14 @@ package protocol ErasureHost: Sendable {
 }
 
 extension ErasureHost {
+    /// Runs `body` on the event loop of `shard`, and returns its result.
     func on<Value: Sendable>(shard: Int, _ body: @escaping @Sendable (Broker) -> Value) async -> Value {
         await withCheckedContinuation { (continuation: CheckedContinuation<Value, Never>) in
             run(onShard: shard) { broker, _ in continuation.resume(returning: body(broker)) }
         }
     }
 
-    /// One row for each of the node's replicas of rooms.
+    /// How far each of the node's replicas of room partitions has got with its erasures.
     func erasureProgress() async -> [ErasureProgress] {
         var rows: [ErasureProgress] = []
         for shard in shards { rows += await on(shard: shard) { $0.erasureProgress } }

@@ -11,6 +11,8 @@ package final class AuditTrail: Sendable {
     package let keys: AuditLog?
     package let denials: AuditLog?
     private let openedRooms = RankedLock<AuditLog?>(.registry, nil)
+    /// Opens the log at `admin.audit_log` plus `suffix`. Returns nil if that setting is empty. With `countsRepeats`,
+    /// the log writes equal events that come close together as one line.
     private let open: @Sendable (_ suffix: String, _ countsRepeats: Bool) throws(NodeError) -> AuditLog?
 
     package init(_ configuration: ClusterConfiguration, node: String, _ logger: Logger) throws(NodeError) {
@@ -47,7 +49,8 @@ package final class AuditTrail: Sendable {
     package var rooms: AuditLog? { openedRooms.withLock { $0 } }
     package var all: [AuditLog] { [commands, rooms, keys, denials].compactMap { $0 } }
 
-    /// Opens the log of rooms once a namespace needs it.
+    /// Opens `rooms` if it is not open yet, and `configuration` has retained rooms to audit. Reloads call this too,
+    /// because they can add the first namespace with retained rooms.
     package func openRooms(for configuration: ClusterConfiguration) throws(NodeError) {
         guard configuration.auditsRooms, rooms == nil else { return }
         let log = try open(".rooms", false)

@@ -3,24 +3,26 @@ import Primitives
 import Rooms
 
 /// Holds back a shard's messages for its clients, and their input, after the node has been away: paused, cut off or
-/// down. A user may have been locked out meanwhile, and must neither write nor get what was published after that.
+/// down. A user may have been locked out meanwhile, and must neither write nor get what was published after the
+/// lockout.
 ///
-/// The hold ends when the node has the cluster's newest records (`ControlCatchUp`). A node that cannot get them in time
-/// goes on with those that it has, as it does without a quorum.
+/// The hold ends when `ControlCatchUp` finds that the node has the cluster's newest *records*: its Redis users and
+/// revocations. A node that cannot get them within `catchUpTimeout` goes on with those that it has, as it does without
+/// a quorum.
 final class AbsenceHold {
-    /// The hold ends early at this size, to bound its memory. Far less arrives in the time that the other nodes
-    /// normally take to answer `ControlCatchUp`.
+    /// The hold ends early once it has this many bytes of messages, to bound its memory. Far less arrives in the time
+    /// that the other nodes normally take to answer `ControlCatchUp`.
     private static let bytesMax = 256 << 20
 
     private unowned(unsafe) let context: ShardContext
     /// The deadline for the shard's next tick. If the clock passes it, the process was paused.
     private var tickDeadline: Instant
-    /// After this time, the node has been out of touch with a majority for too long.
+    /// After this time, the node counts as away. Ticks move it on while the node hears a majority and holds nothing.
     private var inTouchUntil = Instant.zero
     /// A restarted member defers its clients' input until this time, so that its first links can come up and begin a
     /// hold. Zero for other nodes.
     private let linksDueAt: Instant
-    /// Nil unless messages are held.
+    /// When the current hold began. Nil if there is none.
     private var heldSince: Instant?
     private var messages: [HubMessage] = []
     private var bytes = 0
@@ -38,6 +40,7 @@ final class AbsenceHold {
     var isBehind: Bool { context.now > inTouchUntil }
     var isHolding: Bool { heldSince != nil }
 
+    /// Passes `message` to the hub, or keeps it until the hold ends.
     @inline(__always)
     func deliver(_ message: consuming HubMessage) {
         if isBehind { deliverAfterAbsence(message) } else { context.hub.receive(message) }
@@ -56,6 +59,8 @@ final class AbsenceHold {
         if bytes >= AbsenceHold.bytesMax { release() }
     }
 
+    /// Begins a hold if the node is back, ends one that has timed out, and renews the deadlines.
+    ///
     /// - Parameter pause: the time until the shard's next tick, if it is idle.
     func tick(beforePausing pause: Interval) {
         beginIfBack()
@@ -65,11 +70,13 @@ final class AbsenceHold {
         updateHub()
     }
 
+    /// Notes that the node has every change to the records up to `time`. That ends a hold that had begun by then.
     func recordsAreCurrent(asOf time: Instant) {
         beginIfBack()
         if let heldSince, heldSince <= time { release() }
     }
 
+    /// True if this node and the peers that it hears are a majority of the members.
     private var isInTouch: Bool { context.control.isFounded && (heard + 1) * 2 > context.control.members.count }
 
     /// Begins a hold if the node is back from an absence. It is back as soon as it hears more peers than before, even
@@ -86,6 +93,8 @@ final class AbsenceHold {
         context.post(.wasAway, to: 0)
     }
 
+    /// Tells the hub from when on clients' input must wait: at once during a hold or before a restarted member's links
+    /// are up, and otherwise after `tickDeadline`, unless the node is the only member.
     private func updateHub() {
         let defersInput = isHolding || inTouchUntil == .zero && context.now < linksDueAt
         context.hub.defersInputAfter =

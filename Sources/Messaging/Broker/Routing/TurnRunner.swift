@@ -1,12 +1,14 @@
 import Hubs
 import Primitives
 
-/// Does the work of a shard's turn: calls the parts that have work until none is left, and collects their output.
+/// Does the work of a shard's turn: calls the broker's parts until none has work left, and collects their output.
 ///
-/// After any step that did something, it starts again with the first. The replicas come last, so the publishes that
-/// are waiting reach their owners before those propose, and share one log entry per partition.
+/// Each *round* goes through the same steps, and a step that may have made work for an earlier one begins a new round.
+/// The replicas are the last step. All waiting publishes therefore reach their owner before it proposes, and share one
+/// log entry per partition.
 final class TurnRunner {
-    /// An ordinary turn takes a few rounds. Parts that keep answering each other must not starve sockets and timers.
+    /// The most rounds in a turn, so that parts that keep answering each other cannot starve sockets and timers. An
+    /// ordinary turn takes a few.
     private static let roundsPerTurn = 1024
 
     private let context: ShardContext
@@ -15,7 +17,7 @@ final class TurnRunner {
     private let driver: RaftDriver
     private let appends: AppendQueue
     private var isRunning = false
-    /// The last turn has reached `roundsPerTurn`.
+    /// True if the last turn stopped at `roundsPerTurn`, and may have left work for the next.
     private(set) var isCutShort = false
 
     init(_ context: ShardContext, router: MessageRouter, driver: RaftDriver, appends: AppendQueue) {
@@ -26,7 +28,7 @@ final class TurnRunner {
         self.appends = appends
     }
 
-    /// A call from within a turn does nothing.
+    /// Runs one turn. A call from within a turn does nothing.
     func run() {
         guard !isRunning else { return }
         isRunning = true
@@ -38,7 +40,7 @@ final class TurnRunner {
             rounds += 1
             isCutShort = rounds > TurnRunner.roundsPerTurn
             if isCutShort {
-                // Writes and elections go on, whatever keeps the earlier steps busy.
+                // Runs the last steps once more, so that writes and elections go on while the earlier steps stay busy.
                 _ = context.agenda.flushRelays()
                 _ = context.agenda.pumpReplicas(with: driver)
                 break

@@ -7,8 +7,8 @@ import HTTPClient
 import NodeSettings
 import Sessions
 
-/// The backends that the configuration names, for one client edge. Made on any thread, and then used on the shard's
-/// loop only.
+/// The HTTP clients through which one shard's `ClientEdge` calls the application's hooks. Each client is a *backend*.
+/// Made on any thread, and then used on the shard's loop only.
 struct ShardHooks: @unchecked Sendable {
     /// The settings that shape every hook's requests. If a reload changes them, all backends are created anew.
     private struct Form: Equatable {
@@ -17,6 +17,8 @@ struct ShardHooks: @unchecked Sendable {
         let isBinary: Bool
     }
 
+    /// A route for clients' RPCs. A method's routing key is the part before its first colon. The route with the empty
+    /// key, `gateway.rpc_url`, takes the methods that no other route does.
     private struct Procedure: Hashable {
         let routingKey: String
         let url: String
@@ -24,6 +26,7 @@ struct ShardHooks: @unchecked Sendable {
 
     private let shard: GatewayShard
     private let form: Form
+    /// The backend of the connect hook. Nil if `auth.connect_url` is empty.
     private var authorizer: (url: String, backend: BackendAuthorizer)?
     private var hooks: [HookEndpoint: HTTPHook] = [:]
     private var procedures: [Procedure: HTTPHook] = [:]
@@ -89,7 +92,7 @@ struct ShardHooks: @unchecked Sendable {
         }
     }
 
-    /// Must run on the shard's loop.
+    /// Replaces the edge's backends with these. Must run on the shard's loop.
     func install() {
         let edge = shard.edge
         edge.authorizer = authorizer?.backend

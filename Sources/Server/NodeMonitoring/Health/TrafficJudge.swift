@@ -4,13 +4,18 @@ import Admin
 ///
 /// Many incidents exceed no fixed limit, or happen outside the cluster: a backend stops, an ingress breaks, a release
 /// renames its rooms. All that the node sees is that a figure has changed.
+///
+/// `TrafficMeasure.all` lists the figures. A figure's *level* in a minute is its increase per minute if it is a
+/// counter, and its average otherwise. The judge compares the latest minute's level with those of earlier minutes.
 package struct TrafficJudge: Sendable {
+    /// A fall or rise of one figure's level, from `usual` to `current`.
     package struct Change: Sendable {
         let measure: TrafficMeasure
-        /// The value of the measure's label.
+        /// The value of the measure's label, such as a role's name. Empty if the measure has no label.
         let detail: String
         let usual: Double
         var current: Double
+        /// The node's uptime when the change was first seen.
         fileprivate let since: Int
 
         var isFall: Bool { current < usual }
@@ -19,8 +24,9 @@ package struct TrafficJudge: Sendable {
     /// Returns the current values of a metric, each with the value of the label.
     typealias Reader = (_ metric: String, _ label: String?) -> [(detail: String, value: Double)]
 
+    /// One figure that is judged: a measure, with one value of its label.
     private struct Series: Hashable, Comparable, Sendable {
-        /// In `TrafficMeasure.all`.
+        /// The measure's index in `TrafficMeasure.all`.
         let row: Int
         let detail: String
 
@@ -29,33 +35,36 @@ package struct TrafficJudge: Sendable {
         static func < (a: Series, b: Series) -> Bool { (a.row, a.detail) < (b.row, b.detail) }
     }
 
-    /// Has no zeros.
+    /// A series that is missing has the value 0.
     private typealias Values = [Series: Double]
 
+    /// A level must fall or rise by more than this factor to be reported.
     private static let factor = 5.0
-    /// Traffic is steady if it has stayed about level for this many minutes. A short job must not count as an outage
-    /// when it ends.
+    /// Traffic is steady if it has stayed within a factor of 1.5 for this many minutes. Only steady traffic is
+    /// reported when it falls, so that a short job does not count as an outage when it ends.
     private static let steadyMinutes = 3
     /// How long samples are kept. In seconds, like all times here.
     private static let memory = 8 * 60
-    /// After this time, a changed level is the usual one.
+    /// A change is no longer reported after this time, because the new level then counts as the usual one.
     private static let patience = 15 * 60
-    /// A backend that stops changes many figures at once.
+    /// The most changes that each of `metrics` reports. A backend that stops can change many figures at once.
     private static let reportedMax = 8
 
     private var samples: [(uptime: Int, values: Values)] = []
     /// The last values of `partitions_owned` and `ownerships_won_total`. If one changes, the judge starts over.
     private var ownerships: [Double] = []
+    /// The changes that are being reported.
     private var open: [Series: Change] = [:]
 
     package init() {}
 
-    /// Errors come first.
+    /// The changes that are being reported, with those of errors first.
     var changes: [Change] {
         let all = open.sorted { $0.key < $1.key }.map(\.value)
         return all.filter(\.measure.isError) + all.filter { !$0.measure.isError }
     }
 
+    /// Takes a sample of all measures, and updates `changes`.
     mutating func observe(isReady: Bool, uptime: Int, _ read: Reader) {
         var values = Values()
         for (row, measure) in TrafficMeasure.all.enumerated() {
@@ -77,6 +86,8 @@ package struct TrafficJudge: Sendable {
         }
     }
 
+    /// Returns the change to report for `series`. Nil if there is none, or if the reported one has ended.
+    ///
     /// - Parameter levels: one for each minute, the latest first.
     private func change(of series: Series, _ levels: [Double], at uptime: Int) -> Change? {
         guard let current = levels.first else { return nil }

@@ -1,6 +1,6 @@
 import Primitives
 
-/// Something that a node has subscribers for.
+/// A Pub/Sub channel or pattern that a node has subscribers for.
 package enum Subscribed: Hashable, Comparable, Sendable {
     /// The hash of a channel's name. Names would be larger, and can contain personal data.
     case channel(UInt64)
@@ -12,6 +12,7 @@ package enum Subscribed: Hashable, Comparable, Sendable {
         self = .channel(name.reduce(1) { SplitMix64.mix($0 ^ UInt64($1)) })
     }
 
+    /// The approximate size of the encoding.
     package var byteCount: Int { if case .pattern(let glob) = self { glob.pattern.count + 6 } else { 9 } }
 
     static func encode(_ all: [Subscribed], into writer: inout ByteWriter) {
@@ -43,7 +44,8 @@ package enum Subscribed: Hashable, Comparable, Sendable {
     }
 }
 
-/// What has got its first subscriber, and what has lost its last one.
+/// A report of the channels and patterns that have got their first subscriber on the sender (a node or one of its
+/// hubs), or lost their last one.
 package struct SubscriberChanges: Equatable, Sendable {
     /// True if `added` replaces everything that the sender has reported before.
     package var isReplacement = false
@@ -67,19 +69,24 @@ package struct SubscriberChanges: Equatable, Sendable {
     }
 }
 
-/// The channels and patterns that have subscribers, by the relay of their node.
+/// A key partition's list of the channels and patterns that have subscribers on each node. A node is identified by the
+/// id of its relay for the partition. The list lags a little, because `SubscriberCensus` reports a few times a second.
 ///
-/// A script can act on the result of PUBLISH, so all replicas must give the same one. They therefore take it from this
-/// replicated list, and not from the rooms. Since feature level 6.
+/// A script can act on the result of PUBLISH, so all replicas must compute the same result. They therefore take it from
+/// this replicated list, and not from the rooms. Since feature level 6.
 package struct Subscribers: Sendable {
     private var byRelay: [UInt64: Set<Subscribed>] = [:]
     /// For each channel or pattern, the number of relays that list it.
     private var counts: [Subscribed: Int] = [:]
+    /// The patterns among the keys of `counts`.
     private var patterns: Set<Glob> = []
 
     var relays: some Collection<UInt64> { byRelay.keys }
 
-    /// A lower bound of the number of subscribers, which is only 0 if there are none.
+    /// The result of a script's PUBLISH, which counts nodes and so can be lower than the number of subscribers.
+    ///
+    /// Returns the number of nodes that list `channel`. If none does, returns 1 if a listed pattern or `everything`
+    /// matches, and otherwise 0. Patterns never match the channels of SPUBLISH.
     package func count(of channel: [UInt8]) -> Int {
         if let nodes = counts[Subscribed(channel: channel)] { return nodes }
         if counts[.everything] != nil { return 1 }

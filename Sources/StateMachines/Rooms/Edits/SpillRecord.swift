@@ -4,9 +4,9 @@ import Primitives
 /// log, so that replicas keep only a `SpillBlock` in memory, which says where the bodies are. Since feature level 6.
 package struct SpillRecord: Sendable {
     enum Purpose: Sendable {
-        /// Frees memory: the messages are the room's oldest resident ones.
+        /// Frees memory: the messages are the least recently changed of those that the room has in memory.
         case eviction
-        /// Keeps the messages: their bodies are in a part of the log that a sweep is about to drop.
+        /// Keeps the messages: their bodies are in a part of the log that a `LogSweep` is about to drop.
         case relocation
         /// `FoldReplay` has built the messages from the room's history. `unfolded` is the range of offsets that was
         /// left to fold, and this record completes those below `end`.
@@ -15,20 +15,24 @@ package struct SpillRecord: Sendable {
         ///   ignored if a later erasure may concern the room.
         case replay(unfolded: Range<UInt64>, end: UInt64, erasures: UInt64)
         /// Carries one piece of a body that is too large for a record, and no messages. Replicas join the pieces in
-        /// memory. The body belongs to the last message of the next `replay` record.
+        /// memory. The body belongs to the last message of the next `replay` record. `position` is where the piece
+        /// begins in the body, and `erasures` is as for `replay`.
         case part([UInt8], position: Int, erasures: UInt64)
     }
 
-    /// Records are kept small, because reading one message means reading its whole record from the log, and changing
-    /// one means scanning its `SpillBlock`.
+    /// A record takes no more messages once it has `messagesMax` of them, or `bytesMax` bytes of bodies. Records are
+    /// kept small, because reading one message means reading its whole record from the log, and changing one means
+    /// scanning its `SpillBlock`.
     static let messagesMax = 64
     static let bytesMax = 32 << 10
 
     package let room: RoomName
     let epoch: UInt64
     let purpose: Purpose
-    /// In the order of their versions. In a record that is about to be written, the messages hold their bodies. In a
-    /// decoded record, they hold only the places of their bodies in the log entry.
+    /// In the order of their versions. A message's version is the offset of its latest change, or else its own offset.
+    ///
+    /// In a record that is about to be written, the messages hold their bodies. In a decoded record, they hold only the
+    /// places of their bodies in the log entry.
     let messages: [FoldedMessage]
 
     init(room: RoomName, epoch: UInt64, purpose: Purpose, messages: [FoldedMessage]) {
@@ -60,7 +64,7 @@ package struct SpillRecord: Sendable {
         for message in messages { message.pack(into: &writer, from: base) }
     }
 
-    /// - Parameter reader: reads all the data of `entry`.
+    /// - Parameter reader: must span all the data of `entry`, because its positions become the places of the bodies.
     init(from reader: inout ByteReader, in entry: LogIndex) throws(DecodeError) {
         room = RoomName(try reader.readBytes(limit: 1024, "room"))
         epoch = try reader.read()
@@ -146,7 +150,7 @@ package struct LoadedMessage: Sendable {
     }
 }
 
-/// The message that a command changes.
+/// Identifies the message that a command changes. The initializers return nil if the command is not a change.
 package struct ChangedMessage: Hashable, Sendable {
     package let room: RoomName
     let offset: UInt64

@@ -4,9 +4,12 @@ import Primitives
 /// Measures a partition's log without reading it. About every 256 KiB, a milestone records how many bytes were written
 /// before an entry.
 ///
-/// An entry also gets a milestone if a `LogSweep` or a takeover has moved old messages into it. A sweep needs the
-/// partition's clock at its first entry, and normally takes it from a message's time. Moved messages keep their
-/// original, older times, so for their entry the milestone supplies the clock.
+/// An entry also gets a milestone if old messages were *moved* into it: by a `LogSweep`, which copies retained messages
+/// from the start of the log to its end, or by a takeover, which copies them from Redis mode. A sweep needs the
+/// partition's clock at the first entry that it reads, and normally takes it from a message's time. Moved messages keep
+/// their original, older times, so for their entry the milestone supplies the clock.
+///
+/// The log's *floor* is the oldest entry that may contain a retained message (`PartitionState.logFloor`).
 ///
 /// The milestones are part of the replicated state.
 struct LogMilestones: Sendable {
@@ -19,6 +22,7 @@ struct LogMilestones: Sendable {
         var clock: Timestamp
     }
 
+    /// The bytes of log after which the next milestone is due.
     private static let spacing: UInt64 = 256 << 10
 
     /// From the log's floor on, oldest first.
@@ -36,7 +40,7 @@ struct LogMilestones: Sendable {
         Int(clamping: milestones.prefix { $0.index <= floor }.last?.written ?? 0)
     }
 
-    /// The log's time at an entry to which messages were moved.
+    /// The partition's clock at an entry to which messages were moved.
     func clock(ofMove index: LogIndex) -> Timestamp { milestones.last { $0.index <= index }?.clock ?? 0 }
 
     mutating func noteEntry(bytes count: Int, at index: LogIndex, clock: Timestamp) {
@@ -45,7 +49,7 @@ struct LogMilestones: Sendable {
         written += UInt64(count)
     }
 
-    /// Messages were moved to this entry.
+    /// Adds a milestone for an entry to which messages were moved.
     mutating func noteMove(at index: LogIndex, clock: Timestamp) { add(at: index, clock: clock) }
 
     private mutating func add(at index: LogIndex, clock: Timestamp) {
@@ -54,7 +58,7 @@ struct LogMilestones: Sendable {
         }
     }
 
-    /// Keeps the last milestone at or below the floor, from which `retainedBytes` counts.
+    /// Drops the milestones below `floor`, except the last one at or below it, from which `retainedBytes` counts.
     mutating func drop(below floor: LogIndex) {
         while milestones.count > 1, milestones[1].index <= floor { milestones.removeFirst() }
     }

@@ -1,18 +1,22 @@
-/// All conditions. `ConditionTests` generates deploy/prometheus from them, and requires an example, a runbook section
-/// and a drill for each.
+/// Every `Condition` that an operator is alerted to. `ConditionTests` generates deploy/prometheus from them, and
+/// requires an example, a runbook section and a drill for each. A *drill* provokes the condition in a real cluster
+/// (Tests/Python/Drills/incidents.py).
 ///
-/// Conditions on a one-minute window must hold for longer than that, so that a single burst, such as a failover or a
-/// restart, stays quiet. Where one cause has several symptoms, `unless` leaves the most specific.
+/// A condition that looks at the last minute must hold for longer than a minute, so that a single burst, such as a
+/// failover or a restart, raises no alert. Where one cause has several symptoms, `Signal.unless` silences all but the
+/// most specific.
 package enum ConditionCatalogue {
     package static let all: [Condition] =
         ClusterConditions.all + RegionConditions.all + ResourceConditions.all + ClientConditions.all
         + RedisConditions.all + ChangeConditions.all
 
-    /// A disk with fewer free inodes is about to fail the log.
+    /// A disk with fewer free inodes than this is reported, because the log may soon be unable to create files.
     package static let fewInodes = 256
-    /// This many unclean restarts within ten minutes are a loop.
+    /// This many restarts after a crash or a kill, within ten minutes, are reported as a restart loop.
     package static let restartLoop = 3
-    /// The share of their limit at which Redis keys get a warning.
+    /// The share of their memory limit at which Redis keys get a warning.
     package static let keysNearLimit = 0.8
+    /// The command that lists the busiest rooms. While a condition that recommends it holds, `BusyRoomWatch` finds the
+    /// busiest room.
     package static let busyRoomsCommand = "vencejo rooms --sort rate"
 }
