@@ -34,7 +34,8 @@ package enum ProtobufWriter {
         append(varint: number << 3 | 2, to: &out)
     }
 
-    /// Reserves one byte for the length of a message, which is enough for most. Returns the index of its first field.
+    /// Reserves one byte for the length of a message; `endMessage` inserts more for a message of 128 bytes or more.
+    /// Returns the index in `out` at which the message's first field will begin.
     @inlinable package static func beginMessage(_ out: inout [UInt8]) -> Int {
         out.append(0)
         return out.count

@@ -1,11 +1,12 @@
 import Primitives
 
-/// Lets an outbox's reader get past rows that a room holds back. Every read begins at the table's first rows, so such
-/// rows would otherwise fill every page and stop all other rooms.
+/// Lets the reader of a PostgreSQL outbox get past rows that are *held back*: their room refuses them for now, so they
+/// stay in the table (see `OutboxBatch`). Every read begins at the table's first rows, so held rows would otherwise
+/// fill every page and stop all other rooms.
 ///
 /// Once rows have been held back for a second, a *pass* begins: a series of reads, each of which skips the rows that
-/// the earlier ones have held back. A room that is held stays held for the whole pass, which keeps its rows in order.
-/// After the pass, the reader returns to the first rows for another second.
+/// the earlier ones have held back. Until the pass ends, a held row also holds back the later rows for its room, which
+/// keeps them in order. After the pass, the reader returns to the first rows for another second.
 struct LookAhead {
     private struct Pass {
         let due: Instant
@@ -23,7 +24,7 @@ struct LookAhead {
     }
 
     private static let pause = Interval.seconds(1)
-    /// A pass ends after this many rows, because each read has to name all that it skips.
+    /// A pass ends once it has read this many rows, because each read has to list the IDs of all rows that it skips.
     private static let rowLimit = 50_000
 
     private var state = State.idle
@@ -36,7 +37,7 @@ struct LookAhead {
 
     /// Takes a batch that has held rows back. Returns true if the next read skips them; otherwise, call `endPass`.
     ///
-    /// - Parameter maySkip: more rows may follow the batch's, and may overtake those that it has held back.
+    /// - Parameter maySkip: whether the table may have more rows after this batch, and they may overtake the held ones.
     mutating func advance(past batch: OutboxBatch, maySkip: Bool, at now: Instant) -> Bool {
         assert(batch.delay != nil, "only rows that are held back are skipped")
         var pass: Pass
@@ -55,14 +56,14 @@ struct LookAhead {
         return pass.rowsRead < LookAhead.rowLimit
     }
 
-    /// Call it when a batch has held nothing back. No batch of a pass qualifies, because each inherits the held rooms
-    /// of the batch before it, and their `delay`.
+    /// Cancels the scheduled pass. Call it when a batch has held nothing back. That cannot happen during a pass,
+    /// because each batch then inherits the held rooms of the batch before it, and their `delay`.
     mutating func reset() {
         assert(!isPassing, "each batch of a pass inherits the delay of the one before")
         state = .idle
     }
 
-    /// Ends the pass, if there is one. The next may begin after the pause.
+    /// Ends the pass, if there is one. The next may begin after `pause`.
     mutating func endPass(at now: Instant) {
         if isPassing { state = .scheduled(due: now + LookAhead.pause) }
     }

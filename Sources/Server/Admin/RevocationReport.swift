@@ -1,9 +1,10 @@
-/// The answer to `POST /revoke`.
+/// The admin port's answer to `POST /revoke`, which revokes a user's tokens or undoes a revocation.
 package struct RevocationReport: AdminReport, Sendable, Equatable {
     package var state: String? = "done"
-    /// The members that have not confirmed the change. Nil if all have.
+    /// The names of the members that have not confirmed the change. Nil instead of an empty list.
     package var unreached: [String]?
-    /// True if the other members could not be asked, because the feature level is below 6. Nil from older nodes.
+    /// True if the other members could not be asked, because the feature level is below 6. Nil if the node that answers
+    /// is too old to have this field, which also means unconfirmed.
     package var unconfirmed: Bool?
 
     package init(unreached: [String], isConfirmed: Bool) {

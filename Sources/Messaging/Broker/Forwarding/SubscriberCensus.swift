@@ -6,18 +6,18 @@ import Rooms
 /// Tells the relays of all key partitions which channels and patterns have subscribers in this shard's hub. A key
 /// partition needs that list to give the result of a script's PUBLISH. See `Subscribers`.
 ///
-/// It reports a few times a second, in the background. A subscribe therefore never waits for a key partition, and a
-/// subscription that ends between two reports causes no write there.
+/// The census reports a few times a second, in the background. A subscribe therefore never waits for a key partition,
+/// and a subscription that ends between two reports causes no write there.
 final class SubscriberCensus {
     private static let interval = Interval.milliseconds(200)
 
     private let context: ShardContext
-    /// With more channels and patterns than this, the hub only reports that it has `everything`.
+    /// With more channels and patterns than this, the hub is *crowded*, and reports only `Subscribed.everything`.
     private let limit: Int
     private var reported: Set<Subscribed> = []
     private var due = Instant.zero
 
-    /// Nil if the cluster has no keys.
+    /// Nil if the cluster has no key partitions.
     init?(_ context: ShardContext) {
         guard context.settings.keyPartitions > 0 else { return nil }
         self.context = context
@@ -47,7 +47,7 @@ final class SubscriberCensus {
         report(wanted)
     }
 
-    /// Nil for the rooms that no script can publish to.
+    /// Returns the form in which a room or pattern is reported. Nil for the rooms that no script can publish to.
     private func subscribed(_ topic: SubscribedTopics.Topic) -> Subscribed? {
         switch topic {
         case .pattern(let glob): .pattern(glob)
@@ -70,13 +70,14 @@ final class SubscriberCensus {
     }
 }
 
-/// What the hubs of a node have subscribers for, and what a key partition has yet to learn of it.
+/// Merges the reports of each shard's `SubscriberCensus` for one `KeyRelay`: which channels and patterns have
+/// subscribers on this node, and which changes the relay has yet to send to its partition.
 struct NodeSubscribers {
     private static let batchBytes = 1 << 20
 
     /// For each channel or pattern, the number of hubs that have subscribers for it.
     private var hubs: [Subscribed: Int] = [:]
-    /// Those that have come or gone since the last report.
+    /// The channels and patterns that have gained their first subscriber or lost their last since the last report.
     private var unreported: Set<Subscribed> = []
     private var hasReported = false
     private var needsReplacement = false
@@ -95,7 +96,8 @@ struct NodeSubscribers {
         if before == 0 || before + change == 0, unreported.remove(one) == nil { unreported.insert(one) }
     }
 
-    /// The partition may have forgotten earlier reports, or lost them with an owner.
+    /// Makes the next report replace the node's whole list. Call it when the partition may have forgotten earlier
+    /// reports, or lost them with an owner.
     mutating func startOver() { needsReplacement = hasReported }
 
     /// Returns what the partition has yet to learn, split into reports of about `batchBytes`, one for each `KeyBatch`.

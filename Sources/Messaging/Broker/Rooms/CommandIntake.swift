@@ -5,27 +5,32 @@ import Rooms
 
 /// Writes the commands of relays into an owner's next entries, in each relay's order.
 ///
-/// Replicas apply a *change* (an edit of an earlier message) without reading the disk. If that message is *spilled*, so
-/// that its body is only in the log, the change waits until the owner has read the body, and the new entry carries
-/// both. The later commands of the same relay wait behind the change.
+/// Replicas apply a *change* (an edit, append or removal of an earlier message) without reading the disk. If that
+/// message is *spilled*, so that its body is only in the log, the change waits until the owner has read the body, and
+/// the new entry carries both. The later commands of the same relay wait behind the change.
 final class CommandIntake {
     private struct Waiting {
         let message: PublishStream
         /// The index of the first command of `message` that is not yet *gathered*: added to an entry of the owner.
         var next = 0
-        /// When its changes stop waiting for a `FoldReplay` of their room's history, which can take long.
+        /// When the changes in `message` stop waiting for a `FoldReplay` of their room's history, which can take long.
+        /// They then go to the log anyway, and are refused with `.loading` if the replay has not reached their message.
         let deadline: Instant
         var whenGathered: (() -> Void)?
     }
 
+    /// What to do next with a change.
     private enum Step {
+        /// Add the change to an entry, together with the body of its message if that is spilled.
         case gather(with: LoadedMessage?)
-        /// The change has to wait until an eviction, a replay or an earlier load of its message has been applied.
+        /// The change has to wait for another command about its message to be applied: an *eviction*, which spills the
+        /// message, a record of a `FoldReplay`, or an earlier `LoadedMessage`.
         case wait
+        /// The body of the change's message has to be read from the log first.
         case read(SpillPlace)
     }
 
-    /// The usual bytes of an entry that describe a publish.
+    /// The bytes that a publish usually takes in an entry, in addition to its command.
     private static let publishOverhead = 20
     private static let replayWait = Interval.milliseconds(500)
     /// How many waiting commands are searched for bodies that can be read together.
@@ -34,9 +39,9 @@ final class CommandIntake {
     /// Unowned, because the `RoomOwner` holds this object. A pending log read keeps the owner's replica alive.
     private unowned let owner: RoomOwner
     private let context: ShardContext
-    /// One queue for each relay that waits. None is empty.
+    /// One queue for each relay that has waiting commands. No queue is empty.
     private var queues: [Deque<Waiting>] = []
-    /// What the last read has found. Nil for a body that could not be read.
+    /// The spilled bodies that the last log read has found. Nil for a body that could not be read.
     private var bodies: [SpillPlace: [UInt8]?] = [:]
     private var isReading = false
 
@@ -45,6 +50,7 @@ final class CommandIntake {
         context = owner.context
     }
 
+    /// Adds a relay's commands to the owner's next entries, or queues those that have to wait.
     func take(_ message: PublishStream) {
         var message = message
         owner.withState { state in
@@ -78,14 +84,15 @@ final class CommandIntake {
         for row in queues.indices { queues[row][queues[row].count - 1].whenGathered = action }
     }
 
-    /// The owner no longer accepts writes. The relays keep their commands.
+    /// Drops the waiting commands, because the owner no longer accepts writes. The relays still have them.
     func stop() {
         for queue in exchange(&queues, with: []) { owner.streams.interrupt(queue[0].message.relay) }
         bodies = [:]
         isReading = false
     }
 
-    /// Call it at every tick, and when entries were applied.
+    /// Gathers the commands that no longer have to wait, and reads the bodies that the others need. Call it at every
+    /// tick, and when entries were applied.
     func advance() {
         guard !queues.isEmpty else { return }
         var wanted: [SpillPlace] = []
@@ -104,7 +111,7 @@ final class CommandIntake {
         if !wanted.isEmpty { read(wanted) } else if queues.isEmpty { bodies = [:] }
     }
 
-    /// Returns false if one of the commands has to wait.
+    /// Gathers the commands of `waiting` in order. Returns false if it stops at one that has to wait.
     private func drain(_ waiting: inout Waiting) -> Bool {
         let message = waiting.message
         var end = waiting.next
@@ -149,7 +156,8 @@ final class CommandIntake {
 
     // MARK: Reading
 
-    /// Empty unless the queue's first command waits for a read.
+    /// Returns the places of the bodies that the queue's first `lookAhead` commands need from the log. Empty unless the
+    /// very first command needs one.
     private func missingBodies(in queue: Deque<Waiting>) -> [SpillPlace] {
         var places: [SpillPlace] = []
         for command in queue.lazy.flatMap({ $0.message.commands[$0.next...] }).prefix(CommandIntake.lookAhead) {
@@ -169,7 +177,8 @@ final class CommandIntake {
             guard owner.acceptsWrites, owner.writePeriod == writePeriod else { return }
             var found = found
             let data = Dictionary((entries ?? []).map { ($0.index, $0.data) }) { first, _ in first }
-            // A body that a sweep has relocated in the meantime is looked up again, at its new place.
+            // If a `LogSweep` has moved a body in the meantime, its old place may yield nil. `advance` then finds the
+            // new place, and reads that.
             let last = max(wanted[0], entries?.last?.index ?? 0)
             for place in places where place.entry <= last {
                 found.updateValue(data[place.entry].flatMap { try? place.body(in: $0) }, forKey: place)

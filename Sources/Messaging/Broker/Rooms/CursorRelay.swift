@@ -3,10 +3,12 @@ import PeerProtocol
 import Primitives
 import Rooms
 
-/// Keeps the acknowledgements of this node's named consumers until the partition's log has them. They are sent in
-/// batches, one batch at a time. A batch is repeated until an owner confirms it with a *receipt*, which the relay
-/// requests by an empty `subscribers` message after the batch.
+/// The part of a relay that keeps the acknowledgements of this node's named consumers (those whose position, or
+/// *cursor*, the cluster stores) until the partition's log has them. The acknowledgements are sent in batches, one
+/// batch at a time. A batch is repeated until an owner confirms it with a *receipt*, which the relay requests by an
+/// empty `subscribers` message after the batch.
 final class CursorRelay {
+    /// A caller of `save` that waits for `.cursorsSaved`.
     private typealias Waiter = (hub: Int, token: UInt64)
 
     private struct Batch {
@@ -16,9 +18,10 @@ final class CursorRelay {
         var sendAt = Instant.zero
     }
 
-    /// The relay owns this.
+    /// Unowned, because the relay holds this object.
     private unowned let relay: Relay
     private let context: ShardContext
+    /// The acknowledgements for the next batch. `nextDueAt` is nil while there are none.
     private var next = CursorBatch()
     private var nextDueAt: Instant?
     private var nextWaiters: [Waiter] = []
@@ -33,7 +36,7 @@ final class CursorRelay {
     var isEmpty: Bool { nextDueAt == nil && current == nil }
 
     /// Notes the position of a named consumer. It is sent to the owner a little later, together with others, unless it
-    /// is urgent.
+    /// is urgent. An urgent update is sent at once and never repeated, so it is lost if there is no owner.
     func note(_ update: CursorUpdate, isUrgent: Bool) {
         var update = update
         update.consumer = known(update.consumer)
@@ -51,7 +54,8 @@ final class CursorRelay {
         context.featureLevel < FeatureLevel.userCursors ? ConsumerName.withoutUser(consumer) : consumer
     }
 
-    /// See `RoomRequest.saveCursors`.
+    /// Sends the waiting acknowledgements without the usual delay. Unless `token` is 0, the hub gets `.cursorsSaved`
+    /// once they are stored, or once the partition is unavailable. See `RoomRequest.saveCursors`.
     func save(hub: Int, token: UInt64) {
         if nextDueAt != nil { nextDueAt = context.now }
         if token != 0 {
@@ -82,6 +86,7 @@ final class CursorRelay {
         context.send(.subscribers(relay.partition, token: batch.token, []), to: owner)
     }
 
+    /// Makes the unconfirmed batch due at once, so that the owner gets it with the next `sendIfDue`.
     func ownerFound() { current?.sendAt = .zero }
 
     func noteReceipt(_ token: UInt64) {

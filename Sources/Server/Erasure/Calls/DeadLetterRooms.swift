@@ -10,10 +10,11 @@ import Rooms
 package struct DeadLetterRooms: Sendable {
     private static let webhookPrefix = "$webhook:"
 
+    /// The dead-letter rooms of the configured namespaces and webhooks.
     private let configured: Set<RoomName>
-    /// By the room of a Pusher app's webhook: the app's `roomPrefix`.
+    /// Maps each Pusher app's `webhookRoom`, where its client events wait, to the app's `roomPrefix`.
     private let prefixes: [RoomName: [UInt8]]
-    /// All rooms that get copies under this configuration, including those for the failed rows of an outbox.
+    /// All rooms that get copies under this configuration, including those for the failed rows of a PostgreSQL outbox.
     let written: Set<RoomName>
 
     package init(_ configuration: ClusterConfiguration) {
@@ -31,14 +32,14 @@ package struct DeadLetterRooms: Sendable {
         written = all
     }
 
-    /// Also true for the rooms of former webhooks.
+    /// Whether this is a dead-letter room. That includes the rooms of webhooks that are no longer configured.
     package func contains(_ room: RoomName) -> Bool {
         configured.contains(room) || room.bytes.starts(with: DeadLetterRooms.webhookPrefix.utf8)
     }
 
     func mayHaveCopies(_ room: RoomName) -> Bool { contains(room) || prefixes[room] != nil }
 
-    /// Nil unless the publication has a copy of a message.
+    /// Describes the copy of a message that the publication holds. Nil if it holds none.
     func letter(_ publication: Publication, in room: RoomName) -> ErasureAnswer.Letter? {
         let recognized = letterByContent(publication, in: room)
         guard let origin = MessageBody.origin(of: publication.body), origin.isOfCopy else { return recognized }
@@ -81,7 +82,7 @@ package struct DeadLetterRooms: Sendable {
 }
 
 extension ErasureAnswer.ClientEvent {
-    /// Nil for the other events of a Pusher webhook.
+    /// Reads an event that was stored for a Pusher webhook. Nil unless it is a client event.
     fileprivate init?(_ event: JSONMembers, from sender: [UInt8]?, prefix: [UInt8], at time: Timestamp) {
         guard event.string("name") == "client_event", let channel = event.text("channel") else { return nil }
         var name: [UInt8] = sender ?? []
@@ -91,7 +92,7 @@ extension ErasureAnswer.ClientEvent {
 }
 
 extension ErasureAnswer.Letter {
-    /// Nil unless it is a dead letter with something to erase.
+    /// Nil unless the publication is a dead letter with something to erase.
     ///
     /// - Parameter isInLetterRoom: whether the room is known to get dead letters. In other rooms, a message counts only
     ///   if it has no sender, and has the fields of a consumer's dead letter: `attempts`, `cause` and `pub`.
@@ -111,7 +112,8 @@ extension ErasureAnswer.Letter {
         self.init(offset: publication.messageOffset, timestamp: publication.timestamp, outline: outline)
     }
 
-    /// Keeps what `ErasureRecord.covers(letter:)` reads. A whole dead letter may be too large for an answer.
+    /// Returns the JSON of a dead letter with only the members that `ErasureRecord.covers(letter:)` reads, because the
+    /// whole letter may be too large for an `ErasureAnswer`. `depth` limits how many nested copies are followed.
     private static func outline(of object: JSONMembers, depth: Int) -> String {
         var members: [String] = []
         for name in ["channel", "id", "offset", "message", "type", "user"] {

@@ -2,20 +2,24 @@ import EventLoops
 import Primitives
 
 /// Waits until everything that was erased before `since` has left the files of a cluster's members. Also asks the
-/// members to purge their key logs and former logs, which they do not do by themselves (see `KeyPurgeWatch`).
+/// members to purge two kinds of log that they do not purge by themselves (see `KeyPurgeWatch`): the logs of key
+/// partitions, whose commands may have published an erased message, and *former logs*, which date from before a
+/// replica's state was replaced.
 package struct CleanFiles {
+    /// The number of room partitions.
     private let partitions: Int
     private var rooms: ErasureWatch
-    /// Nil until the owners of all rooms have said how many erasures there are.
+    /// Nil until the owners of all room partitions have reported their numbers of erasures. Stays nil if all are 0.
     private var keys: KeyPurgeWatch?
 
-    /// - Parameter since: see `ErasureClient.time`.
+    /// - Parameter since: a time on the nodes' clocks, from `ErasureClient.time`.
     package init(since: Timestamp, partitions: Int) {
         self.partitions = partitions
         rooms = ErasureWatch(since: since)
     }
 
-    /// Returns what still stands in the way at the deadline.
+    /// Polls the nodes until their files are clean, and then returns no obstacles. If `deadline` comes first, returns
+    /// those that remain.
     ///
     /// - Parameter progress: called with the remaining obstacles before each pause.
     package mutating func wait(

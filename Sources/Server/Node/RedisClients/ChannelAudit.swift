@@ -8,11 +8,12 @@ import Primitives
 import RESPServer
 import Rooms
 
-/// Records which Redis clients use the channels of audited rooms.
+/// Writes to the audit log which Redis clients publish or subscribe to the channels of *audited* rooms: those of the
+/// delivery class `retained`.
 final class ChannelAudit: Sendable {
     private let trail: AuditTrail
     private let names: ChannelNames
-    /// Nil while no namespace is audited.
+    /// `index` finds a room's namespace, as a row of `isAudited`. Nil while no namespace is audited.
     private let namespaces = RankedLock<(index: PrefixIndex, isAudited: [Bool])?>(.registry, nil)
 
     /// Returns nil if there is no audit log or `admin.audit_rooms` is off. Otherwise the audit exists even while no
@@ -24,6 +25,7 @@ final class ChannelAudit: Sendable {
         follow(configuration)
     }
 
+    /// Adopts the namespaces of `configuration`, at the start and after a reload.
     func follow(_ configuration: ClusterConfiguration) {
         let isAudited = configuration.namespaces.map { $0.deliveryClass == .retained }
         let index = isAudited.contains(true) ? PrefixIndex(configuration.namespaces.map(\.prefixBytes)) : nil

@@ -1,10 +1,10 @@
 import JSON
 import Primitives
 
-/// A message of an editable room with its changes applied.
+/// A message of an editable room with its *changes* (edits, appends and a removal) applied.
 ///
 /// To free memory, the owner *spills* messages: it writes them to the log in a `SpillRecord`, and replicas keep only
-/// their metadata, in a `SpillBlock`.
+/// their metadata, in a `SpillBlock`. A message whose body is in memory is *resident*.
 struct FoldedMessage: Sendable {
     enum Content: Sendable {
         /// An encoded `MessageBody`, whose payload is at its end and so can grow in place.
@@ -14,11 +14,11 @@ struct FoldedMessage: Sendable {
         /// The body is too large for a log entry, so `SpilledMessages` keeps it in memory. Only the copies of a message
         /// in a `SpillBlock` or a `SpillRecord` have this case.
         case oversized(size: Int)
-        /// The message was removed. Its sender is kept so that erasing that user still finds the message: the log may
-        /// hold a backend's edits of its text, which name no sender.
+        /// A change has removed the message. The log may still hold a backend's edits of its text, which name no
+        /// sender. The sender is kept here so that erasing that user finds the message, and with it those edits.
         case removed(sender: UserKey)
         case erased
-        /// The message cannot be rebuilt: by the time the history was folded, the original had expired, and only
+        /// The message cannot be rebuilt: by the time `FoldReplay` read the history, the original had expired, and only
         /// changes to it were left.
         case lost
     }
@@ -40,9 +40,9 @@ struct FoldedMessage: Sendable {
     private(set) var version: UInt64
     private(set) var time: Timestamp
     var content: Content
-    /// Who made the latest change. Nil if there is none, or if it was made below feature level 6.
+    /// Who made the latest change. Nil if the message is unchanged, or if that change was made below feature level 6.
     private(set) var editor: MessageChange.Editor?
-    /// Whether any change has replaced its tags.
+    /// Whether any change has replaced the message's tags.
     private(set) var wasRetagged = false
     /// Whether the latest change was an append. The owner avoids spilling a large message that is still growing. Not
     /// replicated, because only the owner chooses what to spill.
@@ -54,7 +54,7 @@ struct FoldedMessage: Sendable {
         timestamp = publication.timestamp
         version = offset
         time = timestamp
-        // A slice would keep the whole entry in memory.
+        // The body is copied, because a slice would keep its whole log entry in memory.
         content = MessageBody.isChange(publication.body) ? .erased : .resident(Array(publication.body))
     }
 
@@ -73,7 +73,7 @@ struct FoldedMessage: Sendable {
     var body: [UInt8]? { if case .resident(let body) = content { body } else { nil } }
     var place: SpillPlace? { if case .spilled(let place) = content { place } else { nil } }
 
-    /// What it counts towards the room's retention.
+    /// The bytes that the message counts towards the room's retention.
     var size: Int {
         switch content {
         case .resident(let body): body.count
@@ -131,7 +131,8 @@ struct FoldedMessage: Sendable {
         return size > maxBytes ? .changeRefused(.tooLarge, number: UInt64(maxBytes)) : nil
     }
 
-    /// What an append joins: bytes, or a JSON string without its quotes. Nil for other JSON.
+    /// The part of a payload that takes part in an append: all of a binary payload, or a JSON string without its
+    /// quotes. Nil for other JSON.
     private static func appendable(in message: MessageBody) -> ArraySlice<UInt8>? {
         guard message.isJSON else { return message.payload }
         let value = message.payload.drop { $0 <= UInt8(ascii: " ") }
@@ -151,7 +152,9 @@ struct FoldedMessage: Sendable {
         return text.isEmpty ? [] : nil
     }
 
-    /// - Parameter publication: the one whose body `piece` is.
+    /// Applies a change to this message, which must not be spilled.
+    ///
+    /// - Parameter piece: the decoded body of `publication`, which is the change.
     mutating func apply(_ piece: MessageBody, of publication: Publication) {
         assert(place == nil, "a change needs the body in memory")
         version = publication.offset
@@ -160,7 +163,7 @@ struct FoldedMessage: Sendable {
         isGrowing = piece.change?.kind == .append
         if piece.change?.replacesTags == true { wasRetagged = true }
         guard var body else { return }
-        // `body` is now the only reference to its bytes, so an append does not copy them.
+        // Clearing `content` leaves `body` as the only reference to its bytes, so an append does not copy them.
         content = .removed(sender: .unknown)
         if piece.change?.kind != .remove {
             FoldedMessage.apply(piece, to: &body)
@@ -200,6 +203,8 @@ struct FoldedMessage: Sendable {
 
     // MARK: Reading
 
+    /// Returns the message as a reader gets it. Unless it is resident and unchanged, it carries a `MessageChange` that
+    /// gives its version and says whether it is gone.
     func publication(in order: FoldOrder) -> Publication {
         precondition(place == nil && !isOversized, "the body has been loaded")
         var result = Publication(offset: order == .versions ? version : offset, timestamp: timestamp, body: [])
@@ -225,7 +230,7 @@ struct FoldedMessage: Sendable {
 
     private var flags: UInt8 { (editor?.rawValue ?? 0) | (wasRetagged ? Flag.retagged : 0) }
 
-    /// The form of resident messages in snapshots.
+    /// Encodes the message for a snapshot. Messages in a `SpillBlock` use `pack` instead.
     func encode(into writer: inout ByteWriter, format: UInt8) {
         writer.writeVarints(version, offset, time, timestamp)
         var sender = UserKey.unknown
@@ -291,7 +296,7 @@ struct FoldedMessage: Sendable {
     }
 
     /// Decodes what `pack` has written. A body that is stored inline is skipped instead of copied: the message becomes
-    /// `.spilled`, with the body's position in `reader`. For a record, `reader` must therefore span the whole entry.
+    /// `.spilled`, with the body's position in `reader`. For a record, `reader` must thus span its whole log entry.
     init(unpacking reader: inout ByteReader, from base: Base) throws(DecodeError) {
         version = base.version &+ (try reader.readVarint())
         let changes = try reader.readVarint()

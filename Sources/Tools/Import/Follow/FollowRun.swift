@@ -2,22 +2,25 @@ import Glibc
 import RESP
 import RedisImport
 
-/// Copies the state of changed keys to the target until the user stops it.
+/// The main loop of `vencejo export --follow`. It copies each key that changes in the
+/// *source*, a Vencejo cluster, to the *target*, a Redis or Valkey server.
 ///
-/// A pass finds the changes that nobody has reported: it copies every key of the source, and then removes the keys that
-/// only the target has. One runs at the start and after every failure, beside the copies of changed keys.
+/// A *pass* finds the changes that the source has not reported: it copies every key of the source, and then removes the
+/// keys that only the target has. A pass runs at the start, after every interruption, and whenever the export loses
+/// track of the changed keys. Reported changes are still copied during a pass.
 final class FollowRun {
     private enum Pass {
-        /// The databases that are left, and the cursor in the first of them.
+        /// Scans the source. Holds the databases that are left, and the SCAN cursor in the first of them.
         case copying([Int], cursor: String)
+        /// Scans the target in the same way, for keys that the source lacks.
         case pruning([Int], cursor: String)
         case complete
     }
 
-    /// For how many seconds a server may be unreachable. After a longer outage, applications may have begun to use the
-    /// target, so the export must not overwrite it.
+    /// For how many seconds a server may be unreachable. A longer outage ends the export, because applications may have
+    /// begun to use the target, and their writes must not be overwritten.
     private static let timeout = 60.0
-    /// With more changed keys, a pass is cheaper than remembering them.
+    /// Once this many changed keys are waiting, the export forgets them and begins a pass, which is cheaper.
     private static let changesMax = 1_000_000
 
     private let endpoints: [RedisEndpoint]
@@ -29,6 +32,7 @@ final class FollowRun {
     private var changed = ChangedKeys()
     /// The numbers of the databases that have had keys in the source or the target.
     private var databases: Set<Int> = []
+    /// The source's FUNCTION DUMP, as last copied to the target. Nil makes the next `check` copy it.
     private var functions: [UInt8]?
     private var lastChange = ImportClock.now
     private var lastCheck = 0.0
@@ -48,7 +52,8 @@ final class FollowRun {
         target = try FollowTarget(endpoint, replaces: replaces)
     }
 
-    /// Returns whether both sides were equal when the user stopped it.
+    /// Copies until the user asks to stop, and then until the source and the target are equal, the user asks again, or
+    /// 10 seconds have passed. Returns whether the two were equal at the end.
     func run() throws(FollowFailure) -> Bool {
         try beginPass()
         var stoppedAt: Double?
@@ -64,7 +69,8 @@ final class FollowRun {
         }
     }
 
-    /// Returns true if it has just checked that both sides are equal.
+    /// Copies one batch of changed keys, advances the pass, and calls `check` at most twice a second. Returns true only
+    /// if that check has found both sides equal.
     private func turn() throws(FollowFailure) -> Bool {
         try takeChanges()
         let start = ImportClock.now
@@ -92,6 +98,9 @@ final class FollowRun {
         if !keys.isEmpty { lastChange = now }
     }
 
+    /// Copies the Redis functions if they have changed, and shows the progress. Returns whether both sides count as
+    /// equal: the source is not a standby, no pass or key is pending, no key has changed for a second, and the target
+    /// has as many keys in each database as the source (`counts`).
     private func check(_ counts: [Int: Int]) throws(FollowFailure) -> Bool {
         let dump = try source.client.require("FUNCTION", "DUMP").bytes ?? []
         try target.check()
@@ -151,6 +160,7 @@ final class FollowRun {
         }
     }
 
+    /// Reconnects to both servers and begins a new pass. Fails if that takes more than `timeout` seconds.
     private func recover(from reason: String) throws(FollowFailure) {
         report.note("interrupted by \(reason)")
         let (end, known) = (ImportClock.now + FollowRun.timeout, source.clusterID)

@@ -1,11 +1,12 @@
 import Primitives
 import Rooms
 
-/// All Pusher apps of a node. The cost of a lookup does not depend on their number.
+/// All Pusher apps of a node, indexed by ID and by room prefix, so that a lookup does not scan all apps.
 struct PusherApps {
     private let byID: [String: PusherApp]
-    /// Apps with the same prefix share their channels.
+    /// The apps, grouped by `roomPrefix`. The apps of a group share their channels.
     private let groups: [[PusherApp]]
+    /// Finds the row of `groups` whose prefix is the longest match for a room's name.
     private let index: PrefixIndex
 
     init(_ apps: [PusherApp]) {
@@ -16,9 +17,10 @@ struct PusherApps {
 
     subscript(id: String) -> PusherApp? { byID[id] }
 
-    /// Whether the room is a channel of an app that passes the test.
+    /// Whether the room is a channel of an app that passes `test`.
     func have(_ room: RoomName, where test: (PusherApp) -> Bool = { _ in true }) -> Bool {
         guard !groups.isEmpty else { return false }
+        // One app's prefix may begin with another's, so try every matching prefix, longest first.
         var start = room.bytes
         while let row = index.longestMatch(of: start) {
             let apps = groups[row]
