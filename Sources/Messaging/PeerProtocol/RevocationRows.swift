@@ -1,16 +1,19 @@
 import Primitives
 
 extension RevocationTable {
-    /// - Parameter period: how long the user's tokens may be valid.
+    /// Returns the record that revokes the tokens issued to `user` so far. Does not change the table.
+    ///
+    /// - Parameter period: how long the user's tokens may be valid, and so how long the record has to be kept.
     package func newRevocation(of user: [UInt8], for period: Interval, at now: Timestamp) -> RevocationRecord {
-        // Nodes notice a new revocation by its later `since`, so it must exceed the previous one. That one can be in
-        // the future, if it was extended to cover a token from an issuer whose clock is ahead.
+        // Nodes notice a new revocation by its later `since`, so `since` must exceed that of the user's previous
+        // record. The previous `since` can be in the future, if it was raised to cover a token from an issuer whose
+        // clock is ahead.
         RevocationRecord(since: max(now, (self[user]?.since ?? 0) + 1), until: now + period.milliseconds)
     }
 }
 
 extension ClusterRecords.Change.Row {
-    /// Nil lifts the revocation.
+    /// Returns the row that stores the user's revocation in the control group. A nil `record` lifts the revocation.
     package static func revocation(of user: [UInt8], _ record: RevocationRecord?) -> Self {
         Self(name: RecordPrefix.revoked + user, value: record?.encoded)
     }

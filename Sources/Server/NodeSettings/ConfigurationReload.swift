@@ -3,7 +3,7 @@ import ClusterConfiguration
 import Locks
 import Logging
 
-/// Rereads the file of a running node, for SIGHUP, for `vencejo reload`, or because it has changed.
+/// Rereads the configuration file of a running node: on SIGHUP, for `vencejo reload`, or because the file has changed.
 package final class ConfigurationReload: Sendable {
     private let node: String
     private let live: LiveSettings
@@ -46,7 +46,8 @@ package final class ConfigurationReload: Sendable {
         }
     }
 
-    /// Returns what `run` would report, and what the node would then run with.
+    /// Returns what `run` would report, and the configuration that the node would then run with, which is nil if the
+    /// file has errors. Changes nothing.
     package func dryRun() -> (report: ReloadReport, running: ClusterConfiguration?) {
         let (report, plan) = turn.withLock { _ in check() }
         return (report, plan?.running.current)
@@ -63,6 +64,7 @@ package final class ConfigurationReload: Sendable {
         }
     }
 
+    /// Loads and validates the file without applying it. The plan is nil if the file has errors.
     private func check() -> (ReloadReport, LiveSettings.Plan?) {
         do {
             let new = try load()
@@ -79,6 +81,8 @@ package final class ConfigurationReload: Sendable {
         }
     }
 
+    /// Returns the warning for the operator.
+    ///
     /// - Parameter obstacle: why the file's namespaces, webhooks and other application settings were not applied.
     private static func explain(_ obstacle: String) -> String {
         "the application's settings need a restart: \(obstacle)"

@@ -1,20 +1,24 @@
 import DequeModule
 import Primitives
 
-/// Digests of what an export has written to its target.
+/// Digests of the keys that `vencejo export --follow` has written to its *target*, a Redis server.
 ///
-/// An export detects other clients' writes by the target's command statistics, which a restart resets. After a restart,
-/// it compares the target's keys with these digests instead.
+/// The export detects other clients' writes by the target's command statistics (`GuardedWrites`), which a restart of
+/// the target resets. After a restart, the export compares the target's keys with these digests instead.
 package struct CopiedKeys {
+    /// The digests of a key and its value: either as the export writes it, or as it was found on the target.
     package struct Change {
+        /// A hash of the key's name and database.
         fileprivate let name: UInt64
         /// Nil if the key does not exist.
         fileprivate let value: CopiedValue?
     }
 
-    /// A target that has crashed loads an older snapshot. It can be checked if it lacks at most this many changes.
+    /// The most changes that `history` keeps. A target that has crashed loads an older snapshot, and can only be
+    /// checked if that snapshot lacks no more changes than this. Otherwise the export stops.
     private static let historyMax = 1_000_000
 
+    /// By `Change.name`.
     private var values: [UInt64: CopiedValue] = [:]
     /// An undo log for `rewind`: the value before each recent change, and the number of the change's batch of writes.
     private var history: Deque<(number: Int, former: Change)> = []
@@ -23,6 +27,7 @@ package struct CopiedKeys {
 
     package init() {}
 
+    /// Records the changes of batch `number`, which the target has confirmed.
     package mutating func apply(_ changes: [Change], number: Int) {
         for change in changes {
             history.append((number, Change(name: change.name, value: values[change.name])))
@@ -41,7 +46,8 @@ package struct CopiedKeys {
         return true
     }
 
-    /// Whether the export has written this key with this value.
+    /// Whether the export has written this key with this value. Ignores hash fields that have expired by `time`, in
+    /// milliseconds since 1970.
     package func contains(_ key: Change, at time: Int64) -> Bool {
         guard let found = key.value, let written = values[key.name] else { return false }
         return written.matches(found, at: time)

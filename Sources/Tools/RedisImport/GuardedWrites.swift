@@ -2,10 +2,12 @@ import Keys
 import Primitives
 import RESP
 
-/// Commands for the target of `vencejo export --follow`, which only run if nobody else has written there.
+/// A batch of commands for the *target*, the Redis server that `vencejo export --follow` writes to. The commands only
+/// run if nobody else has written there.
 ///
-/// A script adds up the calls of all writing commands in `INFO commandstats`, and compares the sum with the one that it
-/// stored at its last run. Redis runs a script as a whole, so no write can come between the check and the commands.
+/// A Lua script runs the batch. It first adds up the calls of all writing commands in `INFO commandstats`, and compares
+/// the sum with the one that it stored last time in its *record*, a key on the target. Redis runs a script atomically,
+/// so no write can come between the check and the commands.
 package struct GuardedWrites {
     /// The state that the target may be in for the script to write. `unchanged` is always accepted: the target has
     /// neither restarted nor taken a write since the script stored its record.
@@ -19,20 +21,24 @@ package struct GuardedWrites {
         case emptied
     }
 
-    /// The key of the record, in database 0.
+    /// The key of the record, in database 0. Its value holds the target's `run_id`, the sum of writing calls, and the
+    /// number of the last batch.
     package static let record = "vencejo:export"
-    /// Begins the error for a write of somebody else.
+    /// The prefix of the error that the script returns if somebody else has written to the target.
     package static let conflict = "WRITTEN"
 
+    /// The digests of this batch's writes, for `CopiedKeys`.
     package private(set) var changes: [CopiedKeys.Change] = []
+    /// The commands as the script reads them: each is its number of words, followed by the words.
     private var arguments: [[UInt8]] = []
+    /// The database that the commands so far leave selected.
     private var database = 0
 
     package init() {}
 
-    /// Replaces a key. Without a dump, it removes the key.
+    /// Adds the commands that replace a key with `dump`, a result of `DUMP`. Without a dump, they remove the key.
     ///
-    /// - Parameter deadline: in milliseconds since 1970, or nil for none.
+    /// - Parameter deadline: when the key expires, in milliseconds since 1970, or nil for never.
     package mutating func set(_ key: [UInt8], in database: Int, to dump: [UInt8]?, deadline: Int64?) {
         changes.append(CopiedKeys.Change(key, in: database, dump: dump, deadline: deadline))
         if exchange(&self.database, with: database) != database { add("SELECT", [Decimal.bytes(of: Int64(database))]) }
@@ -43,7 +49,7 @@ package struct GuardedWrites {
                 [key, Decimal.bytes(of: deadline ?? 0), dump, Array("REPLACE".utf8), Array("ABSTTL".utf8)]
             )
         }
-        // Redis and Valkey refuse each other's dumps of fields that expire.
+        // Redis and Valkey refuse each other's dumps of hashes with expiring fields, so rebuild the hash with commands.
         add("UNLINK", [key])
         var pieces = RDBPieces(key: key, type: RDBLayout.expiringHash, limit: dump.count)
         var rest = dump.dropFirst().dropLast(RedisDump.footer)
@@ -55,7 +61,7 @@ package struct GuardedWrites {
         if let deadline { add("PEXPIREAT", [key, Decimal.bytes(of: deadline)]) }
     }
 
-    /// Lua passes only a few thousand arguments to a command.
+    /// Adds an `HSET` or `HPEXPIREAT` as several commands, because Lua passes only a few thousand arguments to one.
     private mutating func addInParts(_ words: [[UInt8]]) {
         let isExpiry = words[0] != Array("HSET".utf8)
         for start in stride(from: isExpiry ? 5 : 2, to: words.count, by: 1000) {
@@ -69,9 +75,12 @@ package struct GuardedWrites {
         arguments += [Decimal.bytes(of: Int64(words.count + 1)), Array(name.utf8)] + words
     }
 
+    /// Returns the `EVAL` command that runs this batch.
+    ///
     /// - Parameters:
     ///   - script: the result of `script(writing:)`.
-    ///   - number: stored in the record, unless there is nothing to write and `start` is `unchanged`.
+    ///   - number: the batch's number. The script stores it in the record, unless there is nothing to write and `start`
+    ///     is `unchanged`.
     package func command(_ script: [UInt8], _ start: Start, number: Int) -> [[UInt8]] {
         [Array("EVAL".utf8), script] + ["0", start.rawValue, String(number)].map { Array($0.utf8) } + arguments
     }
@@ -83,6 +92,8 @@ package struct GuardedWrites {
         return (String(words[0]), number)
     }
 
+    /// Returns the source of the Lua script.
+    ///
     /// - Parameter commands: the names of the target's commands that write. The `FUNCTION` commands are left out,
     ///   because a script cannot call them.
     package static func script(writing commands: [String]) -> [UInt8] {

@@ -29,19 +29,23 @@ final class ReplicaReads {
         var isLatest = true
     }
 
+    /// The encoded request for the owner's position in the log.
     private static let position = KeyBatch(kind: .position).encoded()
     /// For how long reads go to the owner after the replica has failed to catch up.
     private static let pause = Interval.seconds(1)
 
     private unowned(unsafe) let relay: KeyRelay
     private unowned(unsafe) let context: ShardContext
+    /// The reads that wait for the next round to start.
     private var unasked: [Read] = []
     /// Oldest first.
     private var rounds: [Round] = []
     private var lastRound: UInt64 = 0
-    /// When the last complete round was asked. Nil if the owner may have revealed a newer state since (`noteAnswer`).
+    /// When the question of the last complete round was sent. Nil if the owner may have revealed a newer state since
+    /// (`noteAnswer`).
     private var currentAt: Instant?
-    /// The last entry that clients have seen. A replica that was removed and added again may be behind it.
+    /// The index of the newest entry that clients may have seen. A replica that was removed and added again may be
+    /// behind it, and must not answer until it has caught up.
     private var shown: LogIndex = 0
     private var pausedUntil = Instant.zero
 
@@ -52,7 +56,8 @@ final class ReplicaReads {
 
     private var lag: Interval { context.settings.replicaReadLag }
 
-    /// Nil while this node has no replica that may answer.
+    /// Gives access to the keys of this node's replica, which has a `KeyOwner` even while it is a follower. Nil while
+    /// this node has no replica that may answer.
     private var keys: KeyOwner? {
         guard context.featureLevel >= FeatureLevel.replicaReads, context.acceptsWrites, context.now >= pausedUntil,
             let owner = relay.owner, owner != context.settings.node,
@@ -63,7 +68,7 @@ final class ReplicaReads {
 
     // MARK: Reads
 
-    /// Returns nil unless the replica can answer at once.
+    /// Runs a batch of reads on the replica and returns its outcome, or nil if the replica cannot answer at once.
     func runInline(_ batch: ArraySlice<UInt8>) -> KeyOutcome? {
         guard let currentAt, context.now - currentAt < lag, let keys else { return nil }
         // Once half of the permitted lag has passed, schedule `flush` to start the next round.
@@ -71,6 +76,7 @@ final class ReplicaReads {
         return run(batch, on: keys)
     }
 
+    /// Answers a batch of reads from the replica, at once or after the next round, or else forwards it to the owner.
     func take(_ batch: ArraySlice<UInt8>, hub: Int, token: RequestToken) {
         if let outcome = runInline(batch) { return context.answer(token, .success(outcome), to: hub) }
         let read = Read(batch: batch, hub: hub, token: token)
@@ -81,8 +87,9 @@ final class ReplicaReads {
         relay.mark()
     }
 
-    /// Returns nil for a batch that only the owner can answer: a script, a slow read, any read while `keymiss`
-    /// notifications are on, and a read that would observe an expiry before the log's clock has reached it.
+    /// Runs the batch on the replica. Returns nil if the replica is busy or behind, and for a batch that only the owner
+    /// can answer: a script, a slow read, any read while `keymiss` notifications are on, and a read that would observe
+    /// an expiry before the log's clock has reached it.
     private func run(_ batch: ArraySlice<UInt8>, on keys: KeyOwner) -> KeyOutcome? {
         guard !keys.slow.isBusy, keys.levels.isAgreed, !batch.withUnsafeBytes(KeyBatch.mayRunScript),
             keys.effort(ofBatch: batch) < context.settings.slowElements
@@ -131,7 +138,7 @@ final class ReplicaReads {
         serve()
     }
 
-    /// Completes the rounds that the replica has reached.
+    /// Completes the rounds whose log index the replica has applied, and answers their reads.
     func serve() {
         while let index = rounds.first?.index, let keys, keys.withState({ $0.applied }) >= index {
             let round = rounds.removeFirst()
@@ -147,7 +154,7 @@ final class ReplicaReads {
         }
     }
 
-    /// The owner has told this node something that the replica may not show yet.
+    /// The owner has told this node something that the replica may not show yet, so later reads need a new round.
     func noteAnswer() {
         currentAt = nil
         for row in rounds.indices { rounds[row].isLatest = false }
@@ -161,6 +168,7 @@ final class ReplicaReads {
         forward(exchange(&rounds, with: []).flatMap(\.reads) + exchange(&unasked, with: []))
     }
 
+    /// Sends the waiting reads to the owner, and all new ones for the length of `pause`.
     private func giveUp() {
         pausedUntil = context.now + ReplicaReads.pause
         ownerChanged()
@@ -169,7 +177,7 @@ final class ReplicaReads {
     func tick() {
         serve()
         if let oldest = rounds.first, context.now - oldest.askedAt > lag { giveUp() }
-        // The owner decides on evictions, so it must hear which keys are in use.
+        // The owner decides on evictions, so send it a `TOUCH` for each key that was read on this replica.
         guard let uses = keys?.withState({ $0.takeUses() }), !uses.isEmpty else { return }
         var batch = KeyBatch(kind: .commands)
         batch.items = uses.map { .command(database: $0.database, arguments: [Array("touch".utf8), $0.key]) }

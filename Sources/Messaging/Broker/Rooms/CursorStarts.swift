@@ -3,9 +3,9 @@ import PeerProtocol
 import Primitives
 import Rooms
 
-/// A *start* is the `CursorUpdate` that creates a new consumer's cursor, at the position where it subscribes. The owner
-/// uses this type to let only the first start into the log. A later start would move the cursor forward, past messages
-/// that a session has been given but has not acknowledged.
+/// Lets only the first *start* of each cursor into the owner's log. A cursor is a named consumer's stored position, and
+/// a start is the `CursorUpdate` that creates it, at the position where the consumer subscribes. A later start would
+/// move the cursor forward, past messages that a session has been given but has not acknowledged.
 ///
 /// This must work at every feature level, so two signals are encoded in messages that older nodes accept:
 /// - A relay marks an update as a start by sending it twice in one message.
@@ -25,18 +25,22 @@ struct CursorStarts {
     private var unproposed: Deque<(cursor: Cursor, proposals: Int)> = []
     /// The other cursors of `creating`, each with the log index of its entry.
     private var proposed: Deque<(cursor: Cursor, index: LogIndex)> = []
+    /// How many entries have been proposed so far.
     private var proposals = 0
 
+    /// Returns the updates that a relay sends for `update`: two copies if it is a start, and otherwise one.
     static func message(for update: CursorUpdate) -> [CursorUpdate] {
         var plain = update
         plain.isStart = false
         return update.isStart ? [plain, plain] : [plain]
     }
 
+    /// Returns the start that a relay's message encodes, or nil if the message holds ordinary updates.
     static func start(in message: [CursorUpdate]) -> CursorUpdate? {
         message.count == 2 && message[0] == message[1] ? message[0] : nil
     }
 
+    /// Marks a cursor lookup as coming from a relay that understands `FetchReply.keepsFirstCursor`.
     static func announceSupport(in request: inout FetchRequest) {
         if !request.consumer.isEmpty, request.from == 0 { request.limit = 1 }
     }
@@ -45,9 +49,9 @@ struct CursorStarts {
 
     func isCreating(_ update: CursorUpdate) -> Bool { creating.contains(CursorStarts.cursor(of: update)) }
 
-    /// The update has been gathered for a cursor that does not exist.
+    /// The owner has added `update` to an entry that it has yet to propose, and the update's cursor does not exist.
     ///
-    /// - Parameter entries: how many gathered entries are not proposed yet.
+    /// - Parameter entries: how many entries wait to be proposed, including the one with this update.
     mutating func noteCreation(_ update: CursorUpdate, behind entries: Int) {
         let cursor = CursorStarts.cursor(of: update)
         if creating.insert(cursor).inserted { unproposed.append((cursor, proposals + entries)) }

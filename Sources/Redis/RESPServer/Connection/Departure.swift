@@ -1,21 +1,25 @@
 import Primitives
 
-/// Chooses the moment at which a drain closes a connection.
+/// Chooses the moment at which a draining node closes a Redis client's connection.
 ///
-/// Client libraries reconnect silently if they find their idle connection closed, and workers expect a blocked command
-/// to be cut off. A command that is on its way when the connection closes fails, and RQ exits after that. The
-/// connection is therefore served until it sends a blocking command or falls silent.
+/// Client libraries reconnect silently if they find their idle connection closed, and the workers of job queues expect
+/// a blocked command to be cut off. But a command that is on its way when the connection closes fails, and a worker of
+/// RQ, the Python job queue, then exits. The connection is therefore served until its client sends a blocking command
+/// or falls silent, or until the deadline.
 struct Departure {
-    /// Together with the default `drain.delay`, this is less than the 10 s after which Docker kills a container.
+    /// The longest time until the deadline. Together with the default `drain.delay` of 5 s, it is less than the 10 s
+    /// after which Docker kills a container.
     static let timeoutMax = Interval.seconds(4)
 
     /// After this time, a busy connection is closed between two commands.
     private var deadline: Instant
     private var lastBusy = Instant.zero
+    /// Identifies the last blocked command for which `endsWait` has returned true.
     private var endedTicket: UInt64?
 
     init(at now: Instant, within timeout: Interval) { deadline = now + min(timeout, Departure.timeoutMax) }
 
+    /// Moves the deadline to now. Called when the client sends a blocking command.
     mutating func end(at now: Instant) { deadline = now }
 
     func isOverdue(at now: Instant) -> Bool { now >= deadline }
@@ -27,6 +31,7 @@ struct Departure {
     /// client is disconnected in one of its longest pauses.
     func isSilent(at now: Instant) -> Bool { (now - lastBusy) * 4 >= max(now, deadline) - now }
 
-    /// Returns true the first time for each blocked command.
+    /// Whether the caller should unblock the blocked command that `ticket` identifies. True only the first time for
+    /// each command.
     mutating func endsWait(_ ticket: UInt64) -> Bool { exchange(&endedTicket, with: ticket) != ticket }
 }

@@ -1,17 +1,22 @@
 import Primitives
 
-/// Decides when a shard in Redis mode holds back its clients' messages and input: after a pause of the process, a
-/// stall of its link or a reconnect to Redis, until the node has read the revocations that it may have missed.
+/// Decides when a shard in Redis mode holds back its clients' messages and input. A *hold* begins after a pause of the
+/// process, a stall of its link to Redis, or a reconnect. It lasts until the node has read the token revocations that
+/// it may have missed, so that a revoked client neither publishes nor receives meanwhile.
 package struct RevocationHold: Sendable {
-    /// Less than the time for which `vencejo revoke` waits for a node.
+    /// A longer gap between two turns counts as a pause of the process. This limit is below the 3 s for which the
+    /// command `vencejo revoke` waits for a node to confirm.
     private static let pause = Interval.seconds(1)
+    /// A hold ends after this time, even if the read of the revocations has not ended.
     private static let timeout = Interval.seconds(3)
-    /// Also less than that time, and more than two of the intervals at which a node reads the revocations.
+    /// The link counts as stalled if the last finished read of the revocations began longer ago than this. This limit
+    /// is below the 3 s for which `vencejo revoke` waits, and above twice the 1 s between a node's reads.
     private static let stall = Interval.milliseconds(2500)
 
     /// The deadline for the shard's next turn. A turn that comes later means that the process was paused.
     private var tickDeadline: Instant
     private var heldSince: Instant?
+    /// The time of the last turn during a hold.
     private var lastHeld = Instant.zero
 
     package init(at now: Instant) { tickDeadline = now + RevocationHold.pause }
@@ -20,7 +25,8 @@ package struct RevocationHold: Sendable {
     /// See `Hub.defersInputAfter`.
     package var defersInputAfter: Instant { isHolding ? .zero : tickDeadline }
 
-    /// Returns true if the process was paused since its last turn.
+    /// Call at every turn of the shard. Ends a hold that has timed out. Returns true if the process was paused since
+    /// the last turn, in which case the caller begins a hold.
     package mutating func noteTurn(at now: Instant) -> Bool {
         if isHolding { lastHeld = now }
         if let heldSince, now - heldSince > RevocationHold.timeout { self.heldSince = nil }
@@ -29,13 +35,16 @@ package struct RevocationHold: Sendable {
 
     /// Whether messages that arrive now may have been waiting on a stalled link. False for the length of `stall` after
     /// each hold, so that a slow Redis cannot keep messages back for good.
+    ///
+    /// - Parameter lastRead: when the last finished read of the revocations began.
     package func suspectsStall(lastRead: Instant, at now: Instant) -> Bool {
         !isHolding && max(lastRead, lastHeld) + RevocationHold.stall < now
     }
 
     package mutating func begin(at now: Instant) { heldSince = now }
 
-    /// The read of the revocations that began at this time has ended, even if it has failed.
+    /// Call when a read of the revocations has ended, even if it has failed. Ends the hold, unless the read began
+    /// before the hold did.
     package mutating func noteRead(begunAt time: Instant) {
         if let heldSince, heldSince <= time { self.heldSince = nil }
     }

@@ -2,11 +2,12 @@ import EventLoops
 import Primitives
 import Rooms
 
-/// Finds messages that have to be erased but whose offsets are unknown: those that a user has sent, and copies such as
-/// dead letters. It searches a copy of one partition's state and its log, and answers in pages.
+/// Finds messages that have to be erased but whose offsets are unknown: those that a user has sent, and *copies* of
+/// messages, such as dead letters (`ErasureAnswer.Letter`). It searches one partition's state and log, and answers in
+/// pages.
 ///
-/// The log is read either in one *pass* for all rooms, or room by room. Folded messages and rows are always read room
-/// by room.
+/// The log is read either in one *pass* for all rooms, or room by room. Folded messages (those with their edits
+/// applied) and the rows of keyed rooms are always read room by room.
 struct ErasureSearch: Sendable {
     enum Goal: Sendable {
         /// The messages of the user that the filter names.
@@ -16,8 +17,8 @@ struct ErasureSearch: Sendable {
         case letters(DeadLetterRooms)
     }
 
-    /// A position in the room-by-room search. Each room is searched in three parts: its log, its folded messages (those
-    /// with their edits applied) and its keyed rows. The last two can hold content that has left the log.
+    /// A position in the room-by-room search. Each room is searched in three parts: its log, its folded messages and
+    /// its keyed rows. The last two can hold content that has left the log.
     private struct Place {
         enum Part: Int { case log, folded, rows, end }
 
@@ -40,8 +41,9 @@ struct ErasureSearch: Sendable {
             key = Hex.decode(Array(words[3].utf8)) ?? []
         }
 
-        /// Holds only the first 256 bytes of a row's key, because a whole key may not fit into a request. The next page
-        /// resumes after that prefix, and so may report some rows again.
+        /// This place as text, for `ErasureAnswer.next`. It holds only the first 256 bytes of a row's key, because a
+        /// whole key may not fit into a request. The next page resumes after that prefix, and so may report some rows
+        /// again.
         var cursor: String {
             "\(Hex.text(Array(room.bytes)))-\(part.rawValue)-\(offset)-\(Hex.text(Array(key.prefix(256))))"
         }
@@ -50,8 +52,8 @@ struct ErasureSearch: Sendable {
     /// A page ends after about this time, or with about this many bytes.
     private static let pageTime = Interval.milliseconds(500)
     private static let pageBytes = 64 << 10
-    /// How many of a room's oldest messages are checked for dead letters, in case the room was once a
-    /// `dead_letter_room`. If there are none, the search for copies skips the room.
+    /// How many of a room's oldest messages, its *sample*, are checked for dead letters, in case the room was once a
+    /// `dead_letter_room`. If the sample has none, the search for copies skips the room.
     private static let sample = 16
 
     /// About how much of the log is read for the sample of one room.
@@ -67,9 +69,9 @@ struct ErasureSearch: Sendable {
     /// cannot be read.
     let entries: @Sendable ([LogIndex]) async -> [Entry]
 
-    /// Returns nil if the log cannot be read.
+    /// Returns the next page of findings, or nil if the log cannot be read.
     ///
-    /// - Parameter cursor: `next` of the page before, or empty.
+    /// - Parameter cursor: `ErasureAnswer.next` of the previous page, or empty for the first page.
     func page(of state: inout PartitionState, after cursor: String) async -> ErasureAnswer? {
         if let pass = passes.resume(cursor) { return await page(of: pass) }
         if cursor.hasPrefix(ErasureSearch.afterPass) || cursor.contains("-") {
@@ -87,7 +89,8 @@ struct ErasureSearch: Sendable {
         return await page(of: LogPasses.Pass(state: state, sweep: sweep))
     }
 
-    /// Continues to read the log once, for all rooms.
+    /// Returns the next page of a pass over the log. The pass's `LogSweep` finds the room and offset of each message.
+    /// At the end of the log, continues with the folded messages and rows.
     private func page(of pass: LogPasses.Pass) async -> ErasureAnswer? {
         var state = pass.state
         var sweep = pass.sweep
@@ -112,6 +115,7 @@ struct ErasureSearch: Sendable {
         return answer
     }
 
+    /// Returns the next page of the room-by-room search. Skips the log if the cursor starts with `afterPass`.
     private func page(ofRoomsIn state: inout PartitionState, after cursor: String) async -> ErasureAnswer? {
         let prefix = cursor.hasPrefix(ErasureSearch.afterPass) ? ErasureSearch.afterPass : ""
         let first = Place(cursor: cursor.dropFirst(prefix.count))
@@ -122,7 +126,7 @@ struct ErasureSearch: Sendable {
         for room in rooms {
             var place =
                 room == first.room && first.room.count > 0 ? first : Place(room, part: prefix.isEmpty ? .log : .folded)
-            // A pass has reported the messages that are still in the log.
+            // After a pass, report only offsets that have left the log, because the pass has reported the others.
             let end = prefix.isEmpty ? UInt64.max : state.head(of: room).first
             while place.part != .end {
                 let isFull = bytes >= ErasureSearch.pageBytes || MonotonicClock.now() >= deadline
@@ -159,7 +163,10 @@ struct ErasureSearch: Sendable {
 
     // MARK: Reading
 
-    /// Returns the next publications at `place`, and advances `place` past them.
+    /// Returns the next publications at `place`, and advances `place` past them. Returns nil if the log cannot be read.
+    ///
+    /// - Parameter followsPass: a pass has already examined the log, so leave out folded messages whose bodies are
+    ///   there.
     private func read(_ place: inout Place, in state: inout PartitionState, followsPass: Bool) async -> [Publication]? {
         let room = place.room
         let limit = 1024

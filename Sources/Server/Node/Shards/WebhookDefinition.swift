@@ -4,20 +4,24 @@ import NodeSettings
 import Rooms
 import Sessions
 
-/// All that decides what a webhook sends, and how.
+/// Everything in the configuration that decides what a webhook sends, and how. After a reload, `ShardForwarders`
+/// compares definitions to find the webhooks that have changed.
 struct WebhookDefinition: Equatable, Sendable {
     let hook: ClusterConfiguration.Webhook
     /// The room whose messages are sent. Nil if the webhook has a `room_prefix` instead.
     let room: RoomName?
+    /// The keys that sign requests: those of the current secret, then those of the previous one.
     private let keys: [[UInt8]]
-    /// The secret lacks `whsec_`, so requests carry two signatures: one keyed with the secret as written, and one with
-    /// the secret decoded as base64, as Standard Webhooks libraries do. A receiver that compares the whole header with
-    /// its own signature refuses two, so `Webhook` then tries again with only the first.
+    /// True if the secret lacks the prefix `whsec_`. Requests then carry two signatures: one keyed with the secret as
+    /// written, and one with the secret decoded as base64, as Standard Webhooks libraries do. A receiver that compares
+    /// the whole header with its own signature refuses such a request, so `Webhook` then tries again with only the
+    /// first signature.
     private let signsTwice: Bool
     private let app: ClusterConfiguration.PusherApp?
-    /// Nil unless it delivers the events of a Pusher app.
+    /// Nil unless the webhook delivers the events of a Pusher app.
     let pusher: PusherWebhookFormat?
 
+    /// Returns the configured webhooks, except those that have neither a signing key nor a Pusher app.
     static func all(in configuration: ClusterConfiguration) -> [WebhookDefinition] {
         let apps = Dictionary(configuration.pusherApps.map { ($0.id, $0) }) { first, _ in first }
         return configuration.allWebhooks.map { hook in
@@ -40,6 +44,7 @@ struct WebhookDefinition: Equatable, Sendable {
         room == other.room && hook.roomPrefix == other.hook.roomPrefix
     }
 
+    /// The settings for the HTTP requests.
     var requests: Webhook.Settings {
         var requests = Webhook.Settings(name: hook.name, keys: keys, timeout: hook.timeout)
         requests.headers = hook.headers.map { ($0.name, $0.value.text) }
@@ -49,6 +54,7 @@ struct WebhookDefinition: Equatable, Sendable {
         return requests
     }
 
+    /// The settings for the `RoomForwarder`, which reads the messages to send.
     var forwarding: RoomForwarder.Settings {
         var settings = RoomForwarder.Settings(
             name: hook.name,

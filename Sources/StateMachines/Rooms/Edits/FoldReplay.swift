@@ -1,18 +1,23 @@
 import Primitives
 
-/// Folds the part of a room's history that its `FoldedRoom` lacks. The caller reads that history from `next` on, passes
-/// each page, and writes the records that it gets to the log. Since feature level 6.
+/// *Folds* the part of a room's history that its `FoldedRoom` lacks: applies the edits, appends and removals in it to
+/// their messages. The caller reads the history from `next` on, passes each page to `consume`, and writes the returned
+/// records to the log. Since feature level 6.
 ///
-/// The history is read twice. The first pass finds each message's version, so that the second can release a message as
-/// soon as it is whole. A new owner starts over, but skips the versions that the room already has.
+/// The history is read twice. The first pass finds each message's *version*, the offset of its last change, so that the
+/// second can put a message into a record as soon as that change is applied. A new owner starts over, but skips the
+/// versions that the room already has.
 package struct FoldReplay: Sendable {
     private enum Pass { case survey, fold }
 
+    /// A body that is too large for one `SpillRecord` is written in parts of this size.
     private static let partBytes = 1 << 20
 
     package let room: RoomName
+    /// The offset from which the caller reads the next page.
     package private(set) var next: UInt64 = 1
     private let epoch: UInt64
+    /// The partition's number of erasures when the replay began. A later erasure in the room makes the replay outdated.
     private let erasures: UInt64
     /// The offsets that remain to be folded once the room has applied all records that `consume` has returned.
     private var unfolded: Range<UInt64>
@@ -22,7 +27,7 @@ package struct FoldReplay: Sendable {
     /// The partly folded messages, by offset: the second pass has not reached their last change yet.
     private var open: [UInt64: FoldedMessage] = [:]
 
-    /// Nil if the room lacks nothing.
+    /// Nil if the room has nothing left to fold.
     package init?(_ room: RoomName, in state: inout PartitionState) {
         guard let offsets = state.unfoldedOffsets(of: room) else { return nil }
         self.room = room
@@ -38,10 +43,12 @@ package struct FoldReplay: Sendable {
             && !state.erasures.mayConcern(room, after: erasures)
     }
 
+    /// Takes the next page of the history, and returns the records to write to the log. The first pass returns none.
+    ///
     /// - Parameter page: the retained publications from `next` on. It is only empty if there are none.
     package mutating func consume(_ page: [Publication], in state: inout PartitionState) -> [SpillRecord] {
         let wanted = page.prefix { [end = unfolded.upperBound] in $0.offset < end }
-        // Retention has overtaken the replay, and may have taken changes of the open messages.
+        // If the page starts after `next`, retention has removed publications, perhaps changes to the open messages.
         if wanted.first?.offset != next { open = [:] }
         next = wanted.last.map { $0.offset + 1 } ?? unfolded.upperBound
         guard pass == .fold else {
@@ -93,6 +100,7 @@ package struct FoldReplay: Sendable {
         }
     }
 
+    /// Returns the record that completes the offsets below `end`, and removes those offsets from `unfolded`.
     private mutating func record(_ messages: [FoldedMessage], upTo end: UInt64) -> SpillRecord {
         let purpose = SpillRecord.Purpose.replay(unfolded: unfolded, end: end, erasures: erasures)
         unfolded = end..<unfolded.upperBound

@@ -1,16 +1,19 @@
 import DequeModule
 import Primitives
 
-/// The folded messages of a room that are in memory.
+/// The folded messages of a room (messages with their changes applied) that are in memory. `FoldedRoom` also has those
+/// that were moved to the log.
+///
+/// A message's *version* is the offset of its latest change, or its own offset if it was never changed.
 struct ResidentMessages: Sendable {
-    /// A message's offset, with the version and time of its latest change, or of the message itself if it has none.
+    /// A row of the index by version: a message's offset, with its version and the time at which it got that version.
     private struct Mark: Sendable {
         let version: UInt64
         let offset: UInt64
         let time: Timestamp
     }
 
-    /// About the memory that a message takes besides its body.
+    /// About how many bytes of memory a message takes besides its body.
     static let overheadPerMessage = 128
 
     /// Sorted by offset.
@@ -29,6 +32,7 @@ struct ResidentMessages: Sendable {
     }
 
     var count: Int { rows.count }
+    /// An estimate, in bytes.
     var memory: Int { bodyBytes + rows.count * ResidentMessages.overheadPerMessage }
     var lowestOffset: UInt64? { rows.first?.offset }
     /// The version and time of the least recently published or changed message, which `removeOldest` removes next.
@@ -41,7 +45,7 @@ struct ResidentMessages: Sendable {
 
     subscript(offset: UInt64) -> FoldedMessage? { row(of: offset).map { rows[$0] } }
 
-    /// The highest version whose time is below `horizon`.
+    /// The highest version that was published before the time `horizon`.
     func lastVersion(before horizon: Timestamp) -> UInt64? {
         let expired = marks.firstSorted { $0.time >= horizon }
         return expired > 0 ? marks[expired - 1].version : nil
@@ -49,6 +53,8 @@ struct ResidentMessages: Sendable {
 
     // MARK: Changing
 
+    /// Adds a new message, or one that a change has brought back into memory.
+    ///
     /// - Parameter message: has the room's newest version.
     mutating func append(_ message: FoldedMessage) {
         assert(marks.last?.version ?? 0 < message.version, "versions only rise")
@@ -58,7 +64,9 @@ struct ResidentMessages: Sendable {
         bodyBytes += message.size
     }
 
-    /// Returns false if the message is not here.
+    /// Applies a change to the message at `offset`. Returns false if that message is not here.
+    ///
+    /// - Parameter piece: the decoded body of `publication`, which is an edit, an append or a removal.
     mutating func apply(_ piece: MessageBody, of publication: Publication, to offset: UInt64) -> Bool {
         guard let index = row(of: offset) else { return false }
         let former = rows[index].version
@@ -81,14 +89,15 @@ struct ResidentMessages: Sendable {
         guard let mark = marks.popFirst(), let index = row(of: mark.offset) else { return nil }
         let message = rows.remove(at: index)
         bodyBytes -= message.size
-        // A deque keeps its capacity.
+        // An empty deque keeps its capacity, so replace the deques to free their memory.
         if rows.isEmpty { self = ResidentMessages() }
         return message
     }
 
     // MARK: Reading
 
-    /// See `FoldOrder` for the meaning of `from`.
+    /// Iterates from `from`, which is a version for `.versions`, and otherwise an offset. `.reversed` starts below that
+    /// offset, and the other orders include it.
     func messages(in order: FoldOrder, from: UInt64) -> AnyIterator<FoldedMessage> {
         var place = rows.firstSorted { $0.offset >= from }
         if order == .versions { place = marks.firstSorted { $0.version >= from } }

@@ -1,15 +1,18 @@
 import ClientProtocol
 import Primitives
 
-/// Pings a session's client, and closes the session if the client does not answer or stays idle. The intervals are the
-/// tightest of the node's and those of the namespaces that the session has rooms in.
+/// Pings a session's client, and closes the session if the client does not answer or stays idle.
 ///
-/// The session stores `Pings` and `Choice`, which only this type can read. They are two values so that the session's
-/// fields need no padding.
+/// A `Heartbeat` is a ping interval and a timeout. The node has one, and each namespace may have its own. Of the node's
+/// and those of its rooms' namespaces, a session uses the *tightest*: the one that detects a dead connection soonest.
+///
+/// The state is stored in the session, as `Pings` and `Choice`, whose fields only this type can read. They are two
+/// values so that the session's fields need no padding.
 struct SessionHeartbeat {
     struct Pings {
+        /// When the next ping is due.
         fileprivate var next = Instant.distantFuture
-        /// When the pong for the last ping is due.
+        /// The session is closed unless a pong arrives by this time.
         fileprivate var pongDeadline = Instant.distantFuture
         fileprivate var timer = PingTimer()
     }
@@ -26,13 +29,13 @@ struct SessionHeartbeat {
 
     // MARK: Choosing the intervals
 
-    /// The tightest heartbeat of the rooms and the node.
+    /// The heartbeat that the session uses.
     var profile: Heartbeat {
         let row = session.heartbeatChoice.namespace
         return (row < 0 ? nil : edge.namespaces[row].heartbeat) ?? edge.heartbeat
     }
 
-    /// The client has joined a room of this namespace, whose heartbeat is used if it is tighter.
+    /// The client has joined a room of this namespace. Switches to the namespace's heartbeat if that is tighter.
     func joined(namespace row: Int32) {
         guard let wanted = edge.namespaces[row].heartbeat, wanted.isTighter(than: profile) else { return }
         session.heartbeatChoice.namespace = row
@@ -42,11 +45,12 @@ struct SessionHeartbeat {
         edge.timers.arm(session.connection, at: session.pings.next)
     }
 
+    /// The client has left a room of this namespace. Chooses again if the session was using that namespace's heartbeat.
     func left(namespace row: Int32) {
         if edge.namespaces[row].heartbeat == profile { chooseProfile() }
     }
 
-    /// Takes the tightest heartbeat of the session's rooms.
+    /// Chooses the tightest heartbeat afresh, from the node's and those of the session's rooms.
     func chooseProfile() {
         session.heartbeatChoice.namespace = -1
         for membership in session.memberships where membership.room >= 0 { joined(namespace: membership.namespace) }
@@ -54,7 +58,7 @@ struct SessionHeartbeat {
 
     // MARK: Pings and pongs
 
-    /// The last round trip, rounded up.
+    /// The time from the last answered ping to its pong, rounded up.
     var roundTripMilliseconds: Int? { session.pings.timer.milliseconds }
 
     /// When to call `handleDue`.
@@ -81,7 +85,8 @@ struct SessionHeartbeat {
         session.pings.timer.answered(at: edge.now, &edge.metrics.pings[profile, default: PingStatistics()])
     }
 
-    /// The client is alive, but its pong waits behind input that the node reads slowly.
+    /// Gives the client a full timeout from now to answer. Called when the node throttles the client, because its pong
+    /// may then wait behind unread input.
     func extendPongDeadline() {
         session.pings.pongDeadline = max(session.pings.pongDeadline, edge.now + profile.pingTimeout)
     }

@@ -1,4 +1,6 @@
-/// The conditions about a primary and its standby.
+/// The alerts (`Condition`) about a primary cluster and its standby in another region. A cluster is *paired* once it
+/// knows the other cluster's id. A former primary is *fenced*, and refuses writes, once it learns that its standby was
+/// promoted by force.
 enum RegionConditions: ConditionGroup {
     static let all: [Condition] = [
         Condition(
