@@ -11,7 +11,8 @@ package struct SocketFile: Sendable {
         self.permissions = permissions
     }
 
-    /// Removes a socket that a killed process has left behind. Any other file stays, so that binding fails.
+    /// Removes any socket file that a killed process has left at `path`, and returns the address to bind to. A socket
+    /// that is in use stays, as does any other kind of file, so that binding fails.
     func claim() throws -> SocketAddress {
         let address = try SocketAddress(unixDomainSocketPath: path)
         var status = stat()
@@ -22,7 +23,7 @@ package struct SocketFile: Sendable {
         return address
     }
 
-    /// Returns false, with `errno` set, if the permissions cannot be changed.
+    /// Gives the file its `permissions`. Returns false, with `errno` set, if that fails.
     func protect() -> Bool { chmod(path, permissions) == 0 }
 
     func remove() { unlink(path) }

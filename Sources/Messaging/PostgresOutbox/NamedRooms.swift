@@ -1,18 +1,20 @@
 import JSON
 import Rooms
 
-/// Finds the rooms that an invalid API call was meant for, so that erasing such a room erases the call's record too.
+/// Finds the rooms that an outbox row with an invalid API call was meant for. The outbox publishes a report with the
+/// content of each failed row, and erasing one of these rooms must erase that report too (`MessageOrigin`).
 ///
-/// The call cannot be parsed: it may be cut off, nested too deeply or not JSON at all. So this searches the text for
-/// members named `channel` or `channels`, at any depth and in any letter case. It cannot mistake the inside of a string
-/// for such a member, because quotes are escaped there.
+/// The call cannot be parsed: it may be cut off, nested too deeply or not JSON at all. This type therefore searches the
+/// text for members named `channel` or `channels`, at any depth and in any letter case. It cannot mistake the inside of
+/// a string for such a member, because quotes are escaped there.
 enum NamedRooms {
-    /// The names are stored with the record, which has to fit into a log entry.
+    /// The most rooms to return. Their names are stored with the report, which has to fit into a log entry.
     private static let countMax = 16_384
     private static let nameBytesMax = 255
     private static let members: [[UInt8]] = [Array(#""channel""#.utf8), Array(#""channels""#.utf8)]
 
-    /// Returns each room once, in the order of the texts.
+    /// Returns each room that the texts name once, in order of appearance. The texts are the parts of a row's payload
+    /// that were read (`OutboxRow.payload` and `tail`).
     static func find(in texts: [[UInt8]]) -> [RoomName] {
         var rooms: [RoomName] = []
         var known: Set<RoomName> = []
@@ -32,7 +34,8 @@ enum NamedRooms {
         (UInt8(ascii: "A")...UInt8(ascii: "Z")).contains(byte) ? byte | 0x20 == lowercase : byte == lowercase
     }
 
-    /// The member's value if it is a string, or the strings of its list, up to the first error or nested value.
+    /// Reads the value of the JSON member whose name ends at `position`. Returns the value if it is a string. If it is
+    /// an array, returns its strings up to the first error or nested value.
     private static func strings(afterNameEndingAt position: Int, in raw: UnsafeRawBufferPointer) -> [RoomName] {
         var scanner = JSONScanner(raw, from: position)
         guard (try? scanner.peek()) == UInt8(ascii: ":") else { return [] }

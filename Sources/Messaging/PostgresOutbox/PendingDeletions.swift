@@ -1,12 +1,12 @@
 import Primitives
 
-/// The rows of an outbox whose API calls are done, but which are still in the table. Each time the reader fetches rows,
-/// it first deletes some of these, and leaves the others out of the result.
+/// The rows of a PostgreSQL outbox whose API calls are done, but which are still in the table. Each *read* of the table
+/// by `OutboxReader` first deletes some of these rows, and then fetches new rows while it skips the remaining ones.
 ///
 /// Complications:
-/// - With `wait_for_standby`, a row is kept until the standby has its messages. The standby is asked about all kept
-///   rows at once, and rows that finish meanwhile wait for the next round.
-/// - The standby may release more rows at once than a statement can delete in time, so a read deletes only some.
+/// - With `wait_for_standby`, a row is kept until the standby cluster has its messages. In one *round*, the standby is
+///   asked about all kept rows at once. Rows that finish meanwhile wait for the next round.
+/// - A round may release more rows than one SQL statement can delete in time, so a read deletes only some.
 /// - A lock, a rule or a trigger can leave a row in the table. Its deletion is repeated after a pause.
 struct PendingDeletions {
     private static let retryPause = Interval.seconds(1)
@@ -28,8 +28,8 @@ struct PendingDeletions {
         if waitsForStandby { kept.append(key) } else { ready.append(key) }
     }
 
-    /// Call it when the standby has caught up. Releases the rows that it was asked about, and begins a round for the
-    /// remaining ones. Returns true if any row was released.
+    /// Call it when the standby has the messages that it was asked about. Releases their rows for deletion, and begins
+    /// a round for the remaining kept rows. Returns true if any row was released.
     mutating func releaseAwaited() -> Bool {
         assert(awaited <= kept.count, "a row stays kept while the standby is asked about it")
         let released = awaited
@@ -39,8 +39,8 @@ struct PendingDeletions {
         return released > 0
     }
 
-    /// Divides the rows into at most `limit` that the next read deletes, and those that it skips. `overdue` counts the
-    /// skipped rows that do not wait for the standby.
+    /// Returns at most `limit` rows for the next read to delete, and the IDs of all other rows, which the read skips.
+    /// `overdue` counts the skipped rows that do not wait for the standby: they exceed `limit`, or wait for a retry.
     mutating func plan(limit: Int, at now: Instant) -> (deleting: [OutboxRowKey], skipping: [Int64], overdue: Int) {
         if now >= nextRetry { ready += exchange(&undeleted, with: []) }
         let overdue: [OutboxRowKey] = undeleted + ready.dropFirst(limit)

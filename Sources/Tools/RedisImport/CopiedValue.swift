@@ -1,15 +1,19 @@
 import Keys
 import Primitives
 
-/// A digest of a key's value and expiry. It does not depend on the encoding, or on the order of members.
+/// A digest of a key's value and expiry, by which `CopiedKeys` recognizes what an export has written. It does not
+/// depend on Redis's encoding of the value, or on the order of the members of a set, sorted set or hash.
 struct CopiedValue {
     /// The digest of the value, without the hash fields that have an expiry of their own.
     private var digest: UInt64 = 0
+    /// When the key expires, in milliseconds since 1970. `.max` if it never does.
     private let deadline: Int64
     /// For each deadline, the digest of the hash fields that expire then.
     private var expiring: [Int64: UInt64] = [:]
 
-    /// - Parameter deadline: in milliseconds since 1970, or nil for none.
+    /// - Parameters:
+    ///   - dump: the value in the format of Redis's `DUMP`.
+    ///   - deadline: when the key expires, in milliseconds since 1970, or nil if it never does.
     init(dump: [UInt8], deadline: Int64?) {
         self.deadline = deadline ?? .max
         var rest = dump.dropFirst().dropLast(RedisDump.footer)
@@ -29,12 +33,14 @@ struct CopiedValue {
         if case .end? = outcome {} else { digest = CopiedValue.hash([dump]) }
     }
 
+    /// Hashes the words in order. To continue an earlier hash, pass it as `start`.
     static func hash(_ words: some Sequence<[UInt8]>, after start: UInt64 = 0) -> UInt64 {
         words.reduce(start) { hash, word in
             word.reduce(SplitMix64.mix(hash &+ UInt64(word.count) &+ 1)) { SplitMix64.mix($0 &+ UInt64($1)) }
         }
     }
 
+    /// Adds a part of the value to the digests, given as the commands that would write it (`RDBPieces`).
     private mutating func add(_ commands: [[[UInt8]]]) {
         var fields: [[UInt8]: UInt64] = [:]
         for words in commands {
@@ -59,12 +65,13 @@ struct CopiedValue {
         for field in fields.values { digest &+= field }
     }
 
-    /// Whether they are equal in all that has not expired.
+    /// Whether both have the same value and expiry, apart from the hash fields that have expired by `time`.
     func matches(_ other: CopiedValue, at time: Int64) -> Bool {
         digest == other.digest && deadline == other.deadline
             && expiring.filter { $0.key > time } == other.expiring.filter { $0.key > time }
     }
 
+    /// Whether the key is gone by `time`: it has expired itself, or it is a hash whose fields have all expired.
     func hasExpired(at time: Int64) -> Bool {
         deadline <= time || digest == 0 && expiring.keys.allSatisfy { $0 <= time }
     }

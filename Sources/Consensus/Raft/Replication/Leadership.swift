@@ -27,7 +27,7 @@ struct Leadership: Sendable {
         return RaftStatus(node, uncommittedBytes: bytes, pendingReads: reads.pendingCount, peers: replicator.peers)
     }
 
-    /// Whether there are entries to send, or reads to confirm or to hand out.
+    /// Whether the leader has work for the next `Ready`: entries to send, reads to confirm, or confirmed reads.
     @inline(__always)
     mutating func hasReady() -> Bool { reads.hasReady || replicator.isDue }
 
@@ -46,14 +46,15 @@ struct Leadership: Sendable {
         reads.reset()
     }
 
-    /// Call it once per election timeout. Returns false if no quorum has answered in that time, so that the leader must
-    /// step down. Otherwise a transfer that has not succeeded yet is given up.
+    /// Call it once per election timeout. Returns false if no quorum has answered in that time, and the leader must
+    /// step down. Otherwise returns true, and gives up any leadership transfer that has not succeeded yet.
     mutating func checkQuorum() -> Bool {
         guard replicator.checkQuorum() else { return false }
         transfer.abort()
         return true
     }
 
+    /// Begins to hand the leadership to `target`, which is told to campaign as soon as it has the whole log.
     mutating func startTransfer(to target: NodeID, lastIndex: LogIndex, output: inout RaftOutput) {
         transfer.start(to: target)
         replicator.scheduleAll()
@@ -68,7 +69,8 @@ struct Leadership: Sendable {
         reads.dropLease()
         replicator.scheduleAll()
         guard membership.isVoter(id) else {
-            // The successor first needs the commit index of this change and, under load, the rest of the log.
+            // Hand over to the voter with the most complete log. Before it campaigns, it needs the commit index of this
+            // change and, under load, the rest of the log.
             replicate(log: &log, output: &output)
             if let successor = replicator.mostCompleteVoter { output.send(.timeoutNow, to: successor, term: term) }
             return false
@@ -85,13 +87,15 @@ struct Leadership: Sendable {
         proposals.allows(change, of: membership, log: log)
     }
 
-    /// Appends the entry. Returns false during a transfer, or if too much is uncommitted.
+    /// Appends the entry. Returns false during a leadership transfer, or if too many bytes are uncommitted.
     mutating func propose(_ entry: Entry, to log: inout RaftLog) -> Bool {
         guard transfer.target == nil, proposals.append(entry, to: &log) else { return false }
         replicator.schedule()
         return true
     }
 
+    /// Sends the followers what they may receive now. The replicator may defer what can wait, except during a
+    /// leadership transfer.
     mutating func replicate(log: inout RaftLog, output: inout RaftOutput) {
         let urgentCommit = transfer.target == nil ? proposals.urgentCommit : .max
         replicator.replicate(log: &log, urgentCommit: urgentCommit, output: &output)
@@ -121,6 +125,7 @@ struct Leadership: Sendable {
 
     // MARK: - Heartbeats and reads
 
+    /// Sets the time against which `confirmReadsIfDue` checks the read lease.
     mutating func advance(to now: Instant) { reads.advance(to: now) }
 
     mutating func sendHeartbeats(commit: LogIndex, output: inout RaftOutput) {
@@ -132,6 +137,7 @@ struct Leadership: Sendable {
         reads.confirm(round: round, by: peer, replicator: &replicator)
     }
 
+    /// Queues a linearizable read at the commit index `index`. The `ReadState` that confirms it has the same `context`.
     /// Returns false if `limit` reads are already waiting.
     mutating func addRead(context: UInt64, index: LogIndex, limit: Int) -> Bool {
         guard reads.pendingCount < limit else { return false }
@@ -139,9 +145,13 @@ struct Leadership: Sendable {
         return true
     }
 
+    /// Returns whether the read lease allows a read to be answered immediately, and schedules its renewal when due.
     mutating func useLease(at now: Instant) -> LeaseStatus { reads.useLease(at: now) }
 
-    /// If reads wait for it, sends a round of heartbeats whose replies confirm that this replica still leads.
+    /// Confirms the waiting reads by the read lease, or else sends a round of heartbeats whose replies confirm that
+    /// this replica still leads. Also sends a round when the lease needs renewal.
+    ///
+    /// - Parameter takingLease: whether a quorum of replies also starts or renews the lease.
     @inline(__always)
     mutating func confirmReadsIfDue(takingLease: Bool, commit: LogIndex, output: inout RaftOutput) {
         guard reads.isRoundDue, let round = reads.beginRound(takingLease: takingLease) else { return }
@@ -149,5 +159,6 @@ struct Leadership: Sendable {
         reads.confirm(round: round, by: id, replicator: &replicator)
     }
 
+    /// Moves the confirmed reads into `ready`.
     mutating func takeReads(into ready: inout Ready) { reads.take(into: &ready) }
 }

@@ -1,8 +1,9 @@
-/// What is known of a part of a `RevocationTable` without reading its rows.
+/// A summary of the rows of a leaf, a page or a whole `RevocationTable`, which saves reading them.
 struct RevocationTotals: Equatable, Sendable {
     var count = 0
-    /// Of the users' names and the encoded records.
+    /// The total size of the users' names and the encoded records.
     var bytes = 0
+    /// The sum of the leaves' hashes, which shows whether rows have changed. An empty leaf counts as 0.
     var digest: UInt64 = 0
     /// The earliest time at which one of the revocations expires.
     var earliestExpiry = Timestamp.max
@@ -15,7 +16,8 @@ struct RevocationTotals: Equatable, Sendable {
     }
 }
 
-/// A few rows of a `RevocationTable`, sorted by user and packed into one allocation. Equal rows have equal bytes.
+/// A few rows of a `RevocationTable`, sorted by user and packed into one allocation. A row is the length of a user's
+/// name, the name, and a `RevocationRecord`. Leaves with equal rows have equal bytes.
 struct RevocationLeaf: Equatable, Sendable {
     private(set) var bytes: [UInt8] = []
     private(set) var totals = RevocationTotals()
@@ -39,7 +41,8 @@ struct RevocationLeaf: Equatable, Sendable {
         totals.digest = bytes.isEmpty ? 0 : RevocationLeaf.hash(bytes)
     }
 
-    /// Snapshots and standbys depend on it, so it must never change.
+    /// Computes a leaf's digest, and the hash of a user's name that selects the user's leaf. Snapshots and standby
+    /// clusters depend on its results, so the algorithm must never change.
     static func hash(_ bytes: [UInt8]) -> UInt64 {
         bytes.withUnsafeBytes { raw in
             var hash = UInt64(raw.count)
@@ -60,7 +63,7 @@ struct RevocationLeaf: Equatable, Sendable {
         return found
     }
 
-    /// Nil removes the user.
+    /// Returns a copy of the leaf in which `user` has `record`. A nil record removes the user.
     func setting(_ user: [UInt8], to record: RevocationRecord?) -> RevocationLeaf {
         var replaced = bytes.count..<bytes.count
         visit { name, _, place in
@@ -90,6 +93,7 @@ struct RevocationLeaf: Equatable, Sendable {
         return rows
     }
 
+    /// Returns the rows that are new or different since `former`, and then each removed user with a nil record.
     func changes(since former: RevocationLeaf) -> [RevocationTable.Change] {
         guard totals.digest != former.totals.digest else { return [] }
         var left = Dictionary(former.rows().map { ($0.user, $0.record) }) { $1 }
@@ -98,7 +102,7 @@ struct RevocationLeaf: Equatable, Sendable {
         return changed + left.keys.sorted { $0.lexicographicallyPrecedes($1) }.map { ($0, nil) }
     }
 
-    /// Calls `body` with each row and its place in `bytes`, until it returns false.
+    /// Calls `body` with each row's user name, record and range in `bytes`, until `body` returns false.
     @inline(__always)
     func visit(_ body: (UnsafeRawBufferPointer, RevocationRecord, Range<Int>) -> Bool) {
         bytes.withUnsafeBytes { raw in

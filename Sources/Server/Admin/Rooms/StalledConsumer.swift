@@ -1,15 +1,17 @@
 import Primitives
 import Rooms
 
-/// A named consumer that has exceeded `slo.consumer_idle`, as in `/status`.
+/// A consumer with a named cursor that has left a message waiting for longer than `slo.consumer_idle` allows, as
+/// `/status` reports it. `ConsumerJudge` decides which consumers are stalled.
 package struct StalledConsumer: Codable, Equatable, Sendable {
     package let room: String
     package let cursor: String
-    /// Empty if the cursor is shared, or a guest's.
+    /// The user whom the cursor belongs to. Empty if users share the cursor, or if it is an anonymous client's.
     package let user: String
-    /// The number of messages that wait for it.
+    /// The number of messages that wait for the consumer.
     package let lag: UInt64
-    /// When it last used its cursor or began to fall behind, in milliseconds since 1970.
+    /// When the consumer last used its cursor or began to fall behind, whichever is earlier, in milliseconds since
+    /// 1970.
     package let since: UInt64
 
     package init(_ consumer: LaggingConsumer, since: UInt64) {

@@ -5,16 +5,21 @@ import Rooms
 
 /// Finds and erases the messages whose rooms and offsets an erasure request does not give: a user's messages, and the
 /// copies that the cluster has made of erased messages. It searches all partitions.
+///
+/// Each partition records its erasures in a *ledger* (`ErasureLedger`). After an erasure, the partition's owner
+/// *rewrites* the log without the erased messages, which also drops the expired ones. *Letters* are dead letters and
+/// the other copies (`MessageOrigin`).
 package struct ErasureSweep {
-    /// Keeps a request short enough to be forwarded.
+    /// The most offsets in one erase request. This keeps the request short enough for a node to forward it.
     private static let offsetsPerRequest = 64
 
     private let partitions: Int
     private let isDryRun: Bool
-    /// Is told every two seconds which partition is being searched, and how much has been found.
+    /// Called every two seconds with the partition that is being searched, and the number of messages found so far.
     private let progress: (_ partition: Int, _ found: Int) -> Void
     /// In a dry run: the erasures that the search for a user would have made.
     private var previewed: [ErasureRecord] = []
+    /// How many copies `eraseLetters` has erased, or would have erased in a dry run.
     package private(set) var deadLetters = 0
     /// True if a full ledger has dropped the records of old erasures, whose dead letters therefore cannot be found.
     package private(set) var lacksRecords = false
@@ -25,9 +30,9 @@ package struct ErasureSweep {
         self.progress = progress
     }
 
-    /// Returns the number of messages found.
+    /// Erases a user's messages in all partitions, and returns how many it has found.
     ///
-    /// - Parameter query: `&user=` and the escaped name.
+    /// - Parameter query: `&user=`, followed by the user's URL-escaped name.
     package mutating func eraseMessages(ofUser query: String, _ client: inout ErasureClient) async throws -> Int {
         var records: [ErasureRecord] = []
         let found = try await search("search", query, &client) { [isDryRun] finding in
@@ -48,12 +53,13 @@ package struct ErasureSweep {
         return found.count
     }
 
-    /// Erases the dead letters of `record`, and of all erasures that the partitions remember.
+    /// Erases the copies of the messages that `record` covers, and of those that any erasure in the ledgers covers.
     package mutating func eraseLetters(with record: ErasureRecord?, _ client: inout ErasureClient) async throws {
         var rewritten: Set<Int> = []
-        // Expired dead letters leave the log only by a rewrite. A *mark* (`ErasedLetters.mark`) records that one was
-        // requested for the erasures so far. Erasing dead letters adds erasures, which would outdate the marks, so if
-        // the first round erases anything, a second round reads the ledgers again before the marks are written.
+        // The search cannot find expired dead letters, so each partition with copies also needs a rewrite. The request
+        // for it leaves a *mark* in the ledger (`ErasedLetters.mark`), which shows that the rewrite was requested for
+        // all erasures so far. Erasing dead letters adds erasures, which would outdate the marks. So if the first round
+        // erases anything, a second round reads the ledgers again before the marks are written.
         for isLast in [isDryRun, true] {
             let ledgers = try await client.ledgers(partitions: partitions)
             let erased = ErasedLetters(ledgers, subject: record, found: previewed)
@@ -76,13 +82,16 @@ package struct ErasureSweep {
 
     private struct Findings {
         var count = 0
-        /// The partitions in which something was picked.
+        /// The partitions in which `select` has picked a message.
         var erasedIn: Set<Int> = []
         /// The partitions that have, or have had, a room for copies such as dead letters.
         var partitionsWithCopies: Set<Int> = []
     }
 
-    /// Erases the messages that `select` picks from the findings in all partitions.
+    /// Asks each partition for its findings, page by page, and erases the offsets that `select` picks from them. A dry
+    /// run only counts them.
+    ///
+    /// - Parameter operation: the request of `ErasureCalls`: `search` for a user's messages, or `letters` for copies.
     private func search(
         _ operation: String,
         _ query: String,
@@ -93,7 +102,7 @@ package struct ErasureSweep {
         var nextProgress = MonotonicClock.now() + .seconds(2)
         for partition in 0..<partitions {
             var cursor: String? = ""
-            // A message and its changes may be on different pages.
+            // The offsets by room. They are sets, because a message and its changes may be found on different pages.
             var found: [String: Set<UInt64>] = [:]
             while let after = cursor {
                 try Task.checkCancellation()
@@ -120,14 +129,15 @@ package struct ErasureSweep {
         return all
     }
 
-    /// Has the partition's log rewritten by erasing offset 0, which no message has.
+    /// Has the partition's log rewritten by erasing offset 0, which no message has. `room` must belong to the
+    /// partition, but need not exist. The ledger records the erasure under its name.
     private func requestRewrite(of partition: Int, recordedIn room: RoomName, _ client: inout ErasureClient)
         async throws
     {
         try await erase([0], in: Hex.text(Array(room.bytes)), of: partition, &client)
     }
 
-    /// - Parameter room: in hexadecimal.
+    /// - Parameter room: the room's name, in hexadecimal.
     private func erase(_ offsets: [UInt64], in room: String, of partition: Int, _ client: inout ErasureClient)
         async throws
     {

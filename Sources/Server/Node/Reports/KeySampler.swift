@@ -18,19 +18,26 @@ final class KeySampler: Sendable {
     private static let kinds = [
         "redis_workers", "redis_commands", "cache_hits", "cache_misses", "expiries", "keys", "keys_memory",
     ]
-    /// Samples are small and rare, because their lookups inflate the metric of cache hits.
+    /// The most keys that a sample looks up with `LLEN`, and again with `PTTL`. Samples are small and rare, because
+    /// their lookups inflate the metric of cache hits.
     private static let lookupsMax = 30
+    /// The least time between two samples while an alert is active.
     private static let interval = Interval.seconds(120)
+    /// The most lists, and the most key prefixes, that a sample's text names.
     private static let shownMax = 3
 
     private let inboxes: ShardInboxes
+    /// The number of key partitions.
     private let partitions: Int
     private let current = RankedLock(.registry, KeySample?.none)
 
     init(_ inboxes: ShardInboxes, partitions: Int) { (self.inboxes, self.partitions) = (inboxes, partitions) }
 
+    /// The latest sample. Nil while no active alert calls for one.
     var finding: KeySample? { current.withLock { $0 } }
 
+    /// Takes a new sample if one of the active alerts calls for it and `interval` has passed. If none calls for it,
+    /// discards the last sample.
     func sample(for conditions: [ActiveCondition]) async {
         let condition = conditions.first {
             $0.name.hasPrefix("KeysMemory") || KeySampler.kinds.contains($0.labels["kind"] ?? "")
@@ -43,7 +50,10 @@ final class KeySampler: Sendable {
         current.withLock { $0 = KeySample(condition: condition.name, text: text, time: now) }
     }
 
-    /// Only the prefixes of other keys than lists are shown, because their names may hold secrets.
+    /// Returns a text that names the longest lists, and the median TTL under each of the most common key prefixes. Keys
+    /// other than lists appear only by their prefix, because their names may hold secrets.
+    ///
+    /// - Parameter timesToLive: the replies to `PTTL`, in milliseconds.
     static func describe(lengths: [(key: [UInt8], value: Int64)], timesToLive: [(key: [UInt8], value: Int64)]) -> String
     {
         func name(_ bytes: some Collection<UInt8>) -> String { String(decoding: bytes.prefix(64), as: UTF8.self) }
@@ -64,7 +74,8 @@ final class KeySampler: Sendable {
         return parts.joined(separator: "; ")
     }
 
-    /// Runs a command for each key on the first page of a `SCAN` of each database.
+    /// Runs `command` for up to `lookupsMax` keys, and returns each key with its reply. The keys come from the first
+    /// page of `SCAN 0 <options>` in each database of each partition.
     private func ask(_ command: String, ofKeysIn options: String) async -> [(key: [UInt8], value: Int64)] {
         let scan = "SCAN 0 \(options)".split(separator: " ").map { Array($0.utf8) }
         var found: [(key: [UInt8], value: Int64)] = []
@@ -81,7 +92,7 @@ final class KeySampler: Sendable {
         return found
     }
 
-    /// Returns no replies if the partition's owner does not answer.
+    /// Runs read-only commands in a key partition. Returns their replies, or none if its owner does not answer.
     private func read(_ commands: [Command], in partition: Int) async -> [RESPValue] {
         guard !commands.isEmpty else { return [] }
         var batch = KeyBatch(kind: .commands)

@@ -1,17 +1,21 @@
 import Admin
 import Primitives
 
-/// What a node knows to be wrong with its own place in the network.
+/// Detects two faults in a node's own networking: gossip over UDP is blocked, or the machine has lost the address that
+/// the node announces.
 package struct GossipFaults: Sendable {
-    /// A probe that only TCP has answered is forgotten after this time.
+    /// How long an entry stays in `fallbacks`.
     private static let memory = Interval.seconds(30)
-    /// UDP counts as blocked after this many probes that only TCP answered. Fewer may be packet loss or a brief delay.
+    /// UDP counts as blocked at this many `fallbacks`. Fewer may be due to packet loss or a brief delay.
     private static let fewFallbacks = 4
 
     /// The address that the node announces, if it was one of this machine's, and is not any more.
     private(set) var lostAddress: String?
+    /// The last announced address that was found to be one of this machine's.
     private var ownAddress: String?
+    /// When a SWIM probe was answered only over TCP, since the last answer over UDP.
     private var fallbacks: [Instant] = []
+    /// This and `datagramAcks` are SWIM's counts at the previous call of `note`.
     private var streamAcks: UInt64 = 0
     private var datagramAcks: UInt64 = 0
 
@@ -19,14 +23,16 @@ package struct GossipFaults: Sendable {
 
     var isUDPBlocked: Bool { fallbacks.count >= GossipFaults.fewFallbacks }
 
-    /// Takes SWIM's counts of answers over TCP and UDP. Any answer over UDP, even a late one, shows that UDP works.
+    /// Takes SWIM's running counts of answers over TCP (`streamAcks`) and UDP (`datagramAcks`). Any answer over UDP,
+    /// even a late one, shows that UDP works.
     package mutating func note(streamAcks: UInt64, datagramAcks: UInt64, at now: Instant) {
         if exchange(&self.datagramAcks, with: datagramAcks) < datagramAcks { fallbacks = [] }
         fallbacks.removeAll { now - $0 > GossipFaults.memory }
         if exchange(&self.streamAcks, with: streamAcks) < streamAcks { fallbacks.append(now) }
     }
 
-    /// An address counts as lost only if it was local before, because behind NAT the announced address never is.
+    /// Takes the address that the node announces, and whether this machine has it. An address counts as lost only if
+    /// the machine had it before, because a machine behind NAT never has its announced address.
     package mutating func note(announced address: String, isLocal: Bool) {
         if isLocal { ownAddress = address }
         lostAddress = !isLocal && ownAddress == address ? address : nil

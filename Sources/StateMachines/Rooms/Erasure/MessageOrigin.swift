@@ -1,23 +1,24 @@
 import Primitives
 
-/// Where the content of a message comes from, so that erasure finds it without reading the payload. No reader sees
-/// it. Since feature level 6.
+/// Records which messages and users a message's content comes from, so that erasure finds the message without reading
+/// its payload. Clients never see an origin. Messages have origins from feature level 6.
 ///
-/// A *copy* is a message that the cluster has made from another, such as a dead letter. It has sources. A client's
-/// message normally has no origin, because its sender or its payload names the user. If a publish hook may have
-/// replaced that name, the message gets an origin with only the user.
+/// A *copy* is a message that the cluster has made from another, such as a dead letter. Its origin has `sources`. A
+/// client's message normally has no origin, because its sender or its payload names the user. If a publish hook may
+/// have replaced that name, the message gets an origin with only the user.
 package struct MessageOrigin: Equatable, Sendable {
+    /// A message whose content a copy contains.
     package struct Source: Equatable, Sendable {
-        /// The content was meant for the room, but is not stored there.
+        /// The `position` of content that was meant for `room`, but is not stored there.
         package static let notStored = Position(epoch: 0, offset: 0)
-        /// The content may have been stored at any offset.
+        /// The `position` of content that may have been stored at any offset of `room`.
         package static let unknown = Position(epoch: 0, offset: .max)
 
         package let room: RoomName
         /// The position of the original message, even if the copied content is from a later change to that message. The
         /// epoch is 0 if it is not known.
         package let position: Position
-        /// When the content was published. Nil if that is when the copy was made.
+        /// When the content was published. Nil stands for the time of the copy itself.
         var time: Timestamp?
 
         package init(room: RoomName, position: Position, time: Timestamp? = nil) {
@@ -28,6 +29,7 @@ package struct MessageOrigin: Equatable, Sendable {
     }
 
     package private(set) var sources: [Source]
+    /// The users who sent the content. Erasing one of them erases this message too.
     private(set) var users: [UserKey]
 
     package init(sources: [Source] = [], users: [UserKey] = []) {
@@ -35,12 +37,14 @@ package struct MessageOrigin: Equatable, Sendable {
         self.users = users
     }
 
-    /// The origin for a copy of a publication. It includes that of the publication, which may be a copy itself.
+    /// Creates the origin for a copy of `publication`. The publication may be a copy itself, so its own sources and
+    /// users are included.
     ///
-    /// Nil for a removal without content, so that erasure leaves its copy alone. Erasure replaces a message with such a
-    /// removal (`Publication.marker`), and readers of the copy still need to learn that the message is gone.
+    /// Returns nil if the publication only removes a message or a row, and has neither content nor a sender. That is
+    /// what readers get in place of an erased message (`Publication.marker`). Without an origin, the copy of such a
+    /// removal survives the erasure, so its readers still learn that the message is gone.
     ///
-    /// - Parameter epoch: the room's current one.
+    /// - Parameter epoch: the room's current epoch.
     package init?(copying publication: Publication, of room: RoomName, epoch: UInt64) {
         guard let body = try? MessageBody(decoding: publication.body) else { return nil }
         if publication.mayBeMarker, body.sender == nil, body.payload.elementsEqual("null".utf8) { return nil }

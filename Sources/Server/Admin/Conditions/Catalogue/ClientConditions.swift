@@ -1,4 +1,8 @@
-/// The conditions about web clients, backends and their messages.
+/// The alert conditions about web clients, backends and their messages.
+///
+/// In each `Condition`, `for:` and `window:` are in seconds, and `run:` is the command that shows the cause.
+/// `.increase` and `.delta` cover one minute unless they have a `window:` (see `Signal`). Shared signals, such as
+/// `degraded` and `failing`, are defined in `ConditionGroup`.
 enum ClientConditions: ConditionGroup {
     static let all: [Condition] = [
         Condition(
