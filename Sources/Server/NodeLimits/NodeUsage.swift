@@ -2,21 +2,24 @@ import Locks
 import Primitives
 import Sessions
 
-/// How much of the node's limits its shards use together.
+/// The counters that all shards of a node share, so that a limit applies to the node as a whole.
 package struct NodeUsage: Sendable {
     package let connections = AtomicCount()
+    /// The number of open connections that were accepted only to tell their clients why they are refused.
     package let refusedConnections = AtomicCount()
     package let subscriptions = AtomicCount()
-    /// The number of replicas that the shards are filling with data.
+    /// The number of new replicas that the shards are filling with data (`BrokerSettings.parallelSyncsPerNode`).
     package let syncs = AtomicCount()
-    /// The number of shards that are comparing replicas, and therefore share `comparisonRate`.
+    /// The number of shards that are comparing replicas, and therefore share `BrokerSettings.comparisonRate`.
     package let comparers = AtomicCount()
+    /// The token bucket that limits the rate of WebSocket upgrades.
     package let upgrades: any NodeBucket = LockedBucket()
 
     package init() {}
 }
 
 private final class LockedBucket: NodeBucket {
+    /// When the bucket will be full again, in nanoseconds of the monotonic clock.
     private let fullAt = RankedLock(.registry, UInt64(0))
 
     func take(_ rate: RateLimit, at now: Instant) -> Bool { fullAt.withLock { rate.take(&$0, now: now) } }

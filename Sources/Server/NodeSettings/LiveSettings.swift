@@ -1,7 +1,8 @@
 import ClusterConfiguration
 import Locks
 
-/// The settings of a node that can change while it runs. Used when the configuration is reloaded.
+/// A node's current configuration, and the components (*parts*) that have registered to follow its reloads. A reload
+/// has two steps: every part checks the new file, and only then do the changes take effect.
 package final class LiveSettings: Sendable {
     /// The result of applying a new configuration.
     package struct Outcome: Equatable, Sendable {
@@ -9,7 +10,8 @@ package final class LiveSettings: Sendable {
         package var taken: [String]
         /// Changed settings that need a restart of the node.
         package var waiting: [String]
-        /// See `RunningConfiguration.obstacle`.
+        /// Why the file's namespaces, webhooks and other application settings need a restart. Nil if they do not. See
+        /// `RunningConfiguration.obstacle`.
         package var obstacle: String?
     }
 
@@ -26,15 +28,16 @@ package final class LiveSettings: Sendable {
     /// returns a closure that puts it into effect. If one part throws, no part changes.
     package typealias Part = @Sendable (ClusterConfiguration) throws -> @Sendable () -> Void
 
-    /// Like `Part`, but also receives the configuration that will be in force (`RunningConfiguration`). That differs
-    /// from the file in the settings that wait for a restart.
+    /// Like `Part`, but also receives the configuration that will be in force (`RunningConfiguration`). That
+    /// configuration still has the old values of the settings that wait for a restart.
     package typealias RunningPart =
         @Sendable (_ running: ClusterConfiguration, _ file: ClusterConfiguration) throws -> @Sendable () -> Void
 
-    /// Says where a change would not have the effect that an operator expects.
+    /// Compares the configurations in force before and after a reload. Returns a warning if a change would not have the
+    /// effect that an operator expects, and otherwise nil.
     package typealias Warning = @Sendable (_ former: ClusterConfiguration, _ running: ClusterConfiguration) -> String?
 
-    /// A file that every part has accepted.
+    /// A reload that every part has accepted, and that `commit` puts into effect.
     struct Plan {
         let outcome: Outcome
         let running: RunningConfiguration
@@ -47,6 +50,7 @@ package final class LiveSettings: Sendable {
         var last: ClusterConfiguration
         var running: RunningConfiguration
         var wasReloaded = false
+        /// The names of the settings that parts have made reloadable through `add`.
         var keys: [String] = []
         var parts: [RunningPart] = []
         var warnings: [Warning] = []
@@ -59,7 +63,7 @@ package final class LiveSettings: Sendable {
         state = RankedLock(.lifecycle, State(last: configuration, running: RunningConfiguration(configuration)))
     }
 
-    /// The configuration that was applied last.
+    /// The configuration file as it was last accepted, including the settings that wait for a restart.
     package var current: ClusterConfiguration { state.withLock { $0.last } }
 
     /// The configuration in force: the one that the node started with, plus the reloaded limits and application
@@ -72,7 +76,7 @@ package final class LiveSettings: Sendable {
         return Subject.allCases.compactMap { subject in reasons[subject].map { (subject: subject, reason: $0) } }
     }
 
-    /// Records why a reload has failed, or with nil that it has succeeded. Returns false if that was known already.
+    /// Records why a reload has failed, or with nil that it has succeeded. Returns whether the record has changed.
     @discardableResult
     package func noteReload(of subject: Subject, failure: String?) -> Bool {
         state.withLock { state -> Bool in
@@ -81,8 +85,9 @@ package final class LiveSettings: Sendable {
         }
     }
 
-    /// Registers `part` for these settings. If the configuration was reloaded while the node started, the part
-    /// catches up, so that it does not keep a secret that the others have replaced.
+    /// Registers `part` to be called at every reload, and marks the settings named in `keys` as reloadable. If the
+    /// configuration was already reloaded while the node started, the part is called at once, so that it does not keep
+    /// a secret that the other parts have replaced.
     package func add(_ keys: [String], _ part: @escaping Part) {
         state.withLock { $0.keys += keys }
         follow { _, file in try part(file) }
@@ -99,6 +104,7 @@ package final class LiveSettings: Sendable {
         if let missed, let change = try? part(missed.running, missed.file) { change() }
     }
 
+    /// Registers a check whose warning appears in the report of a reload.
     package func warn(_ warning: @escaping Warning) { state.withLock { $0.warnings.append(warning) } }
 
     /// Runs `body`, and then unregisters the parts that it has added.
@@ -131,8 +137,9 @@ package final class LiveSettings: Sendable {
         return Plan(outcome: outcome, running: running, warnings: warnings, file: new, changes: changes)
     }
 
+    /// Puts a plan from `prepare` into effect.
     func commit(_ plan: Plan) {
-        // A part that has registered since the plan was made has missed it.
+        // Parts that have registered since `prepare` are not in the plan, so they are prepared and applied below.
         let late = state.withLock { state -> ArraySlice<RunningPart> in
             state.last = plan.file
             state.running = plan.running

@@ -4,10 +4,13 @@ import PostgresOutbox
 import Primitives
 import Rooms
 
-/// Carries out the requests of one reader, and makes pages of the answers.
+/// Runs the SQL for one reader of a PostgreSQL outbox table. Each *exchange* with the database takes an
+/// `OutboxRequest`, deletes the rows that the reader is done with, and returns the next rows as an `OutboxPage`.
 package struct OutboxExchanges {
-    /// For so long after trouble with a single row, rows are tried one by one.
+    /// How long exchanges isolate rows after one row may have caused trouble. A row that is locked or cannot be
+    /// converted then does not fail the whole exchange, but exchanges take longer (`OutboxSQL.Options.isolatesRows`).
     private static let isolation = Interval.seconds(60)
+    /// How often an exchange also searches `pg_stat_activity` for another reader of the table.
     private static let searchInterval = Interval.seconds(5)
 
     private let sql: OutboxSQL
@@ -15,12 +18,13 @@ package struct OutboxExchanges {
     private let reader = UInt64.random(in: .min ... .max)
     private var isolatesUntil = Instant.zero
     private var nextSearch = MonotonicClock.now() + OutboxExchanges.searchInterval
-    /// Whether the role may see the sessions of the database. Nil until that was asked.
+    /// Whether the database role may read `pg_stat_activity`. Nil until the database has been asked.
     private var seesSessions: Bool?
-    /// Whether the role may read the table's system columns. Nil until that was asked, and after an error.
+    /// Whether the database role may read the table's system columns, such as `xmin`. Nil until the database has been
+    /// asked, and again after a failed exchange.
     private var seesVersions: Bool?
-    /// Whether a DELETE has ever reported a deleted row. Until then, its count is not trusted: a rule or a trigger can
-    /// make a DELETE that works report no rows.
+    /// Whether a DELETE has ever reported a deleted row. Until then, the reported count is not trusted: a rule or a
+    /// trigger can make a DELETE that works report no rows.
     private var countsDeletions = false
 
     package init(_ sql: OutboxSQL) { self.sql = sql }
@@ -30,7 +34,8 @@ package struct OutboxExchanges {
     {
         let now = MonotonicClock.now()
         var options = OutboxSQL.Options(isolatesRows: now < isolatesUntil)
-        // `vencejo doctor` reads no rows, and must not pass for a reader.
+        // `vencejo doctor` asks for no rows. Its statements carry no reader id, so that readers do not take it for
+        // another reader.
         if request.limit > 0 { options.reader = reader }
         if now >= nextSearch {
             nextSearch = now + OutboxExchanges.searchInterval
@@ -52,7 +57,9 @@ package struct OutboxExchanges {
         }
     }
 
-    /// See `OutboxSQL.exchange` for the results, which differ in their number of columns.
+    /// Runs the statements of `OutboxSQL.exchange`, and tells their results apart by the number of columns. One column
+    /// is the id of a row that was not deleted. Seven are the `facts` about the server and the table
+    /// (`OutboxSQL.facts`). The rest is the page: first a head with the table's lowest id, and then the rows.
     private mutating func read(_ request: OutboxRequest, _ options: OutboxSQL.Options, _ connection: PostgresConnection)
         throws(OutboxFailure) -> OutboxPage
     {
@@ -84,7 +91,8 @@ package struct OutboxExchanges {
             columns.sequenceOptions = UInt32(truncatingIfNeeded: OutboxSQL.hash(String(sequence[0])))
             columns.sequenceFile = UInt32(sequence[1]) ?? 0
         }
-        // `facts[5]` lists the columns' types, and `facts[6]` their revisions. Both begin with `created_at`.
+        // `facts[5]` lists the columns' types, and `facts[6]` their revisions (see `OutboxColumns`). Both lists begin
+        // with the column `created_at`.
         let versions = facts[5...].flatMap { $0.split(separator: ",").prefix(1) }
         let ofType = UInt32(truncatingIfNeeded: OutboxSQL.hash(versions.prefix(1).joined()))
         let ofRevision = UInt32(truncatingIfNeeded: OutboxSQL.hash(versions.joined(separator: ",")))
@@ -101,6 +109,7 @@ package struct OutboxExchanges {
         return page
     }
 
+    /// Decodes one result row of `OutboxSQL.page`. The caller fills in `creation.columns`.
     private static func row(_ values: [LibPQ.Text], _ connection: PostgresConnection) -> OutboxRow {
         func number(_ column: Int) -> Int64 { Int64(String(cString: values[column])) ?? 0 }
         var row = OutboxRow(
@@ -121,9 +130,13 @@ package struct OutboxExchanges {
 }
 
 extension OutboxRow {
+    /// How much of the end of a truncated payload is kept in `tail`.
     static let tailBytes = 64 << 10
 
-    /// PostgreSQL prints jsonb with a space after each comma and colon. These must not count against any limit.
+    /// Cuts the payload to `limit` bytes. If it is truncated, here or by the database, its end is kept in `tail`.
+    ///
+    /// PostgreSQL prints jsonb with a space after each comma and colon. These spaces are removed first, so that they
+    /// count against no limit.
     mutating func fit(into limit: Int, isJSONB: Bool) {
         let end = payload.suffix(OutboxRow.tailBytes)
         defer { if isTruncated { tail = Array(end) } }

@@ -2,16 +2,18 @@ import Hubs
 import Primitives
 import Rooms
 
-/// Removes the rows that clients of ended runs have left in keyed rooms with `client_key = "client_id"`, in one pass
-/// over those rooms. A node normally removes a client's row when the client leaves, but cannot do so after a crash.
+/// One pass over a partition's keyed rooms with `client_key = "client_id"`, in which each row belongs to a client. It
+/// removes the rows of clients whose node process (*run*) has ended, according to the owner's `RollCall`. A node
+/// normally removes a client's row when the client leaves, but cannot do so after a crash.
 struct ClientRowSweep {
     private static let rowsPerStep = 512
 
-    /// The entries up to this one may have rows of the ended runs, so the pass begins when they are applied.
+    /// Log entries up to this index may set rows for clients of the ended runs, so the pass begins only once those
+    /// entries are applied.
     private let start: LogIndex
-    /// The rooms that are left, the current one last. Nil until the pass has begun.
+    /// The rooms that remain to be searched, the current one last. Nil until the pass has begun.
     private var rooms: [RoomName]?
-    /// The last key of the current room that was looked at.
+    /// The row key after which the search of the current room continues. Empty at the start of a room.
     private var after: [UInt8] = []
 
     init(after start: LogIndex) { self.start = start }
@@ -19,8 +21,8 @@ struct ClientRowSweep {
     var isRunning: Bool { rooms?.isEmpty == false }
     var isDone: Bool { rooms?.isEmpty == true }
 
-    /// Returns the next commands that remove rows. A command has no effect if its row is set again before it is
-    /// applied.
+    /// Examines up to `rowsPerStep` further rows, and returns the commands that remove those of ended runs. A command
+    /// has no effect if its row is set again before the command is applied.
     mutating func next(_ state: inout PartitionState, _ rollCall: RollCall, _ keyed: KeyedRooms) -> [PublishCommand] {
         guard state.applied >= start else { return [] }
         if rooms == nil { rooms = state.roomNames.filter(keyed.hasClientRows(in:)).sorted(by: RoomName.precedes) }
@@ -30,7 +32,7 @@ struct ClientRowSweep {
             let limit = ClientRowSweep.rowsPerStep - visits
             let page = state.table(of: room).page(after: after[...], limit: limit, bytes: 1 << 20, at: 0)
             for row in page.publications {
-                // Backends may write other keys, and those rows stay.
+                // A client's id contains its run. Rows with other keys, which backends may write, stay.
                 guard let key = MessageBody.key(of: row.body).map({ Array($0) }), let run = RunID(ofClient: key),
                     !rollCall.contains(run)
                 else { continue }

@@ -2,14 +2,17 @@ import PeerProtocol
 import Primitives
 import Raft
 
-/// Finds out whether this node knows what its cluster has agreed on, and tells all shards. It runs on shard 0.
+/// Finds out when this node has caught up with the control group, after a start or an absence, and then tells all
+/// shards that they may serve clients. It runs on shard 0. Above all, the node needs the cluster's *records*: its Redis
+/// users and token revocations (`ClusterRecords`).
 ///
-/// It tells the shards only at ticks. By then, the Redis users and revocations (*records*) that earlier turns applied
-/// have been passed to the client edges. So a shard learns of a revocation before it may serve its clients again.
+/// The shards are told only at ticks. By then, the records that earlier turns applied have been passed to the client
+/// edges, so a shard learns of a revocation before it may serve its clients again.
 final class ControlCatchUp {
-    /// Asks all nodes for their revisions of the records. The newest revision among a majority's answers includes every
-    /// change that `RecordConfirmations` has confirmed.
+    /// One round of asking all nodes which revision of the records they have. The newest revision among a majority's
+    /// answers includes every change that `RecordConfirmations` has confirmed.
     private struct Survey {
+        /// A random number that replies repeat, so that replies to other queries do not count.
         let token: UInt64
         let begunAt: Instant
         var answered: Set<NodeID> = []
@@ -61,8 +64,9 @@ final class ControlCatchUp {
         if case .append(let request) = message.body { leaderCommit = request.commit }
     }
 
-    /// A node with the cluster's state on disk only has to apply its own control log. Any other node must catch up with
-    /// the control leader. A new standby must also have received its primary's records.
+    /// Whether a node that has just started knows enough to admit clients. A node with the cluster's state on disk only
+    /// has to apply its own control log, and does not wait at all if that log is faulty. Any other node must catch up
+    /// with the control leader. A new standby must also have received its primary's records.
     private func hasLearnedCluster(_ replica: Replica) -> Bool {
         guard context.control.isFounded, context.control.region?.awaitsFirstRecords != true else { return false }
         if context.settings.isEstablished {
@@ -71,6 +75,7 @@ final class ControlCatchUp {
         return hasLeadersLog(replica)
     }
 
+    /// Whether this replica has applied everything that the control leader is known to have committed.
     private func hasLeadersLog(_ replica: Replica) -> Bool {
         replica.withRaft { raft in
             !raft.isFaulty && raft.leader != nil && raft.appliedIndex >= max(raft.commitIndex, leaderCommit)
@@ -80,8 +85,9 @@ final class ControlCatchUp {
 
     // MARK: After an absence
 
-    /// Called when a shard finds that the node was paused, cut off or down, and may have missed a revocation. The
-    /// shard's `AbsenceHold` holds back its clients' messages until the records are current.
+    /// Starts a survey, replacing any that is under way. Called when a shard finds that the node was paused, cut off or
+    /// down, and may have missed a revocation. The shard's `AbsenceHold` holds back its clients' messages until the
+    /// records are current, or `catchUpTimeout` has passed.
     func beginSurvey() {
         let survey = Survey(token: context.random.next(), begunAt: context.now)
         self.survey = survey
@@ -89,9 +95,11 @@ final class ControlCatchUp {
         ask(context.peers.map(\.id), in: survey)
     }
 
+    /// Whether a majority, counting this node, has answered, and this node has the newest revision among the answers.
     private func isAnswered(_ survey: Survey, _ replica: Replica) -> Bool {
         guard context.featureLevel >= FeatureLevel.recordQueries else {
-            // Nobody can be asked, so the leader gets time to send what this node has missed.
+            // Below this feature level, nodes cannot be asked for their revisions. Instead, the control leader gets
+            // `suspectAfter` to send what this node has missed.
             return context.now - survey.begunAt >= context.settings.suspectAfter && hasLeadersLog(replica)
         }
         let members = context.control.members

@@ -1,16 +1,18 @@
 import TOML
 
-/// A header that a node adds to its requests.
+/// An HTTP header from the configuration, which a node adds to every request to a hook, an RPC backend or a webhook.
 package struct FixedHeader: Sendable, Equatable {
     package let name: String
     package let value: Secret
 
+    /// The headers that the node controls, and that the configuration therefore must not set.
     private static let reservedNames: Set<String> = [
         "accept-encoding", "connection", "content-encoding", "content-length", "content-type", "expect", "host",
         "keep-alive", "proxy-connection", "te", "trailer", "transfer-encoding", "upgrade", "webhook-id",
         "webhook-signature", "webhook-timestamp",
     ]
 
+    /// Replaces `headers` with those of a TOML table. Returns why the table is invalid, or nil if it is valid.
     fileprivate static func read(_ node: TOMLNode, into headers: inout [FixedHeader]) -> Refusal? {
         guard case .table(let members) = node, members.count <= 32 else {
             return Refusal(reason: "must be a table of at most 32 headers, such as { X-Tenant = \"shop\" }")
@@ -18,7 +20,7 @@ package struct FixedHeader: Sendable, Equatable {
         headers = []
         for member in members {
             let name = member.key.lowercased()
-            // An invalid name is not shown, because it may be a whole header with its secret.
+            // The refusal does not quote an invalid name, because that may be a whole header line with its secret.
             guard (1...255).contains(name.count),
                 member.key.allSatisfy({ $0.isASCII && ($0.isLetter || $0.isNumber || "-_.".contains($0)) })
             else { return Refusal(reason: "a header's name must have 1...255 letters, digits, -, _ or .") }
@@ -43,7 +45,7 @@ package struct FixedHeader: Sendable, Equatable {
 }
 
 extension Setting {
-    /// An inline table of headers, whose values are secrets.
+    /// A setting that is an inline table of headers. Their values are secrets, so it renders only their names.
     static func headers(_ key: String, _ path: Path<[FixedHeader]>, _ documentation: String) -> Setting {
         Setting(
             key: key,

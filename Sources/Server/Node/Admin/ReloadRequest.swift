@@ -11,7 +11,8 @@ import Sessions
 
 /// Answers an operator's `POST /reload`.
 struct ReloadRequest: Sendable {
-    /// `vencejo reload` asks all nodes at once, so they usually agree within a moment.
+    /// How long the answer waits for the cluster to agree on changed `SharedSettings`, such as namespaces, which take
+    /// effect only with a majority. `vencejo reload` asks all nodes at once, so they usually agree within a moment.
     private static let agreementTimeout = Interval.seconds(3)
 
     let reload: ConfigurationReload
@@ -22,8 +23,8 @@ struct ReloadRequest: Sendable {
         guard !isDryRun else { return await preview() }
         var report = reload.run()
         guard report.error == nil else { return report }
-        // Waits until every shard has the new settings. The reload has queued them on each loop, so they are applied
-        // before this empty task runs.
+        // Waits until every shard has the new settings. The reload has queued them on each shard's event loop, so they
+        // are applied before this empty task runs.
         for edge in backplane.edges { _ = try? await edge.shard.loop.submit {}.get() }
         guard let agreement = backplane.agreement else { return report }
         let deadline = MonotonicClock.now() + ReloadRequest.agreementTimeout
@@ -34,6 +35,8 @@ struct ReloadRequest: Sendable {
         return report
     }
 
+    /// The dry run: reports what a reload would do, including how many clients would lose access and which rooms would
+    /// keep fewer messages.
     private func preview() async -> ReloadReport {
         var (report, running) = reload.dryRun()
         guard let running else { return report }
@@ -57,13 +60,13 @@ struct ReloadRequest: Sendable {
 
 extension NamespaceTable {
     /// Describes each prefix for which this table keeps fewer messages than `current`. The prefixes of both tables are
-    /// compared, because adding or removing a namespace moves its rooms to another one.
+    /// compared, because adding or removing a namespace changes which namespace the rooms with its prefix belong to.
     func shortenings(from current: NamespaceTable) -> [String] {
         let prefixes = Set((policies + current.policies).map(\.prefix)).sorted { $0.lexicographicallyPrecedes($1) }
         return prefixes.compactMap { (prefix: [UInt8]) -> String? in
             let old = current.policy(for: RoomName(prefix))
             let new = policy(for: RoomName(prefix))
-            // The node keeps rooms of its own for webhooks.
+            // Skips rooms that were not stored, and the `$webhook:` rooms, which the node keeps for its own use.
             guard old.deliveryClass.isLogged, !prefix.starts(with: "$webhook:".utf8) else { return nil }
             let name = SettingText.quote(String(decoding: prefix, as: UTF8.self))
             guard new.deliveryClass.isLogged else { return "\(name): no longer stored" }

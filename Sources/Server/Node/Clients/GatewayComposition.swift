@@ -7,7 +7,8 @@ import Primitives
 import Sessions
 
 extension GatewayConfiguration {
-    /// The settings with which a shard starts.
+    /// The settings with which one shard's gateway starts: the common ones below, plus the node's id, the shard's
+    /// index, and the quotas per user and per address.
     init(_ setup: NodeSetup, node: NodeID, shard: Int) {
         self.init(setup.configuration, setup, setup.quotas)
         self.node = node
@@ -16,7 +17,8 @@ extension GatewayConfiguration {
         addressQuota = setup.addressQuota
     }
 
-    /// The settings that all shards have in common: those of the configuration, and the parts that the shards share.
+    /// The settings that all shards have in common: the values from `configuration`, and the objects that the shards
+    /// share, such as counters, audit logs and token keys. A reload calls this with the new configuration.
     init(_ configuration: ClusterConfiguration, _ setup: NodeSetup, _ quotas: ClusterQuotas) {
         self.init(configuration)
         nodeName = setup.own.id

@@ -1,14 +1,17 @@
 import Primitives
 
-/// Tells from the records of erasures which copies have to be erased too.
+/// Decides whether a *copy*, a message that the cluster has made from another, such as a dead letter, has to be erased
+/// too. It compares the copy's `MessageOrigin`, which names its source messages and their users, with the
+/// `ErasureRecord`s of past erasures.
 package struct ErasedOrigins: Sendable {
     private struct Room {
-        /// By offset: the epochs in which that offset was erased. An epoch and an offset never name a second message,
-        /// so no time is compared. Even a copy made after the erasure is erased, such as a dead letter from a delivery
-        /// that was still under way.
+        /// For each erased offset, the epochs in which it was erased. An epoch and an offset together name only one
+        /// message, so a match needs no comparison of times. It therefore also catches a copy that was made after the
+        /// erasure, such as a dead letter from a delivery that was still under way.
         var epochs: [UInt64: Set<UInt64>] = [:]
-        /// The time of the last erasure of some messages, and of the last erasure of all.
+        /// The time of the last erasure by offset. A source whose offset is unknown counts as erased if it is older.
         var someBefore: Timestamp = 0
+        /// The time of the last erasure of the whole room.
         var allBefore: Timestamp = 0
     }
 
@@ -32,10 +35,15 @@ package struct ErasedOrigins: Sendable {
         }
     }
 
+    /// Whether an erasure applies to the publication's origin. False if it has no origin.
     package func covers(_ publication: Publication) -> Bool {
         MessageBody.origin(of: publication.body).map { covers($0, copiedAt: publication.timestamp) } ?? false
     }
 
+    /// Whether one of the origin's sources was erased, or one of its users was erased after the oldest source was
+    /// published. False for an origin without sources.
+    ///
+    /// - Parameter copiedAt: when the copy was made. It stands in for the time of a source that has none.
     package func covers(_ origin: MessageOrigin, copiedAt: Timestamp) -> Bool {
         guard let published = origin.sources.map({ $0.time ?? copiedAt }).min() else { return false }
         if origin.users.contains(where: { published < users[$0] ?? 0 }) { return true }
