@@ -1,15 +1,17 @@
 import Primitives
 
 /// A hash of a JSON value that ignores how it is spelled: whitespace, escapes, the notation of numbers, the order of
-/// members, and all but the last of the members with one name. These are what PostgreSQL's `jsonb` normalizes.
+/// members, and all but the last of the members with one name. PostgreSQL's `jsonb` can change these spellings, so an
+/// outbox row keeps its fingerprint when its payload is converted to `jsonb`.
 ///
-/// Results are in the log, so they must never change.
+/// Fingerprints are stored in the replicated log (`OutboxCreation.fingerprint`), so the algorithm must never change.
 package enum JSONFingerprint {
-    /// The input is the payload of an outbox row: an API call that wraps a message in further levels of JSON. The limit
-    /// allows for those levels around a message of the maximum depth.
+    /// The deepest nesting that is accepted. The input is the payload of a PostgreSQL outbox row: an API call that
+    /// wraps a message in further levels of JSON. The limit allows for those levels around a message of the maximum
+    /// depth.
     private static let depthLimit = 2 * JSONScanner.maximumDepth
 
-    /// Nil if the text is not JSON, or is nested too deeply.
+    /// Returns the fingerprint of `text`, or nil if the text is not JSON, or is nested too deeply.
     package static func of(_ text: [UInt8]) -> UInt64? {
         text.withUnsafeBytes { bytes in
             var scanner = JSONScanner(bytes, depthLimit: depthLimit)

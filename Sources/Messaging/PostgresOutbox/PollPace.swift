@@ -1,7 +1,9 @@
 import Primitives
 
-/// How long a reader waits after it has found the table empty. Without notifications, it asks again at once while rows
-/// keep coming, and ever less often once they have stopped.
+/// How long an `OutboxReader` waits before it polls again, after it has found the outbox table empty. If PostgreSQL
+/// announces new rows with `NOTIFY`, the reader waits for the whole poll interval, because a notification wakes it.
+/// Otherwise it waits for a quarter of the time since it last found rows: at least `shortest`, and at most the poll
+/// interval.
 struct PollPace {
     private static let shortest = Interval.milliseconds(5)
 
@@ -15,6 +17,7 @@ struct PollPace {
     mutating func noteNotification(at now: Instant) { lastNotification = now }
 
     func pause(at now: Instant) -> Interval {
+        // Notifications count as working unless the last one came more than 10 seconds before the last rows.
         guard let lastRow, lastNotification.map({ $0 + .seconds(10) < lastRow }) ?? true else { return longest }
         return min(longest, max(PollPace.shortest, Interval(nanoseconds: (now - lastRow).nanoseconds / 4)))
     }

@@ -1,4 +1,4 @@
-/// Why a step of an erasure could not be carried out.
+/// Why a step of an erasure (the removal of messages from the history and from the nodes' disks) has failed.
 package struct ErasureFailure: Error, CustomStringConvertible {
     package let description: String
 

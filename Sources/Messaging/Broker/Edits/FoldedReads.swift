@@ -4,14 +4,15 @@ import PeerProtocol
 import Primitives
 import Rooms
 
-/// Answers an owner's *folded reads*, which return messages with their changes applied. A read may wait for two things:
-/// for the owner to apply the changes in the room's history, and, if some bodies are only in the log (*spilled*), for
-/// one of the `loadsMax` concurrent log reads.
+/// Answers the *folded reads* that an owner receives, which return messages with their changes applied. A read may wait
+/// for two things: for `FoldKeeper` to *fold* the room's history, that is, to replay it and apply its changes; and, if
+/// some bodies are only in the log (*spilled*), until fewer than `loadsMax` log reads are running.
 final class FoldedReads {
     private struct Waiting {
         let request: FetchRequest
         let node: NodeID
-        /// The read is dropped at this time, because the relay will have sent its request again.
+        /// The read is dropped at this time, because by then the requesting node's relay will have sent the request
+        /// again.
         let deadline: Instant
     }
 
@@ -23,9 +24,11 @@ final class FoldedReads {
     private let context: ShardContext
     /// Reads that wait until their room's history has been folded.
     private var awaitingReplay: [Waiting] = []
+    /// The earliest time at which `advance` looks at `awaitingReplay` again.
     private var nextReview = Instant.zero
     /// Reads that need spilled messages, and wait because `loadsMax` log reads are already running.
     private var awaitingLog: Deque<Waiting> = []
+    /// The number of log reads that are running.
     private var loads = 0
 
     init(_ owner: RoomOwner) {
@@ -33,6 +36,7 @@ final class FoldedReads {
         context = owner.context
     }
 
+    /// Whether a read waits for a history to be folded, so that `advance` needs ticks.
     var isWaiting: Bool { !awaitingReplay.isEmpty }
 
     func dropAll() {
@@ -46,6 +50,8 @@ final class FoldedReads {
         owner.acceptsWrites && owner.folds.awaitsFormat || owner.withState { $0.unfoldedOffsets(of: room) } != nil
     }
 
+    /// Answers a read, or makes it wait. If too many reads are waiting already, answers `.busy` instead.
+    ///
     /// - Parameter reply: the answer without its messages.
     func answer(_ request: FetchRequest, with reply: FetchReply, at time: Timestamp, to node: NodeID) {
         let (room, settings) = (request.room, context.settings)
@@ -68,7 +74,8 @@ final class FoldedReads {
         load(page, into: reply, for: waiting)
     }
 
-    /// Call it at every tick, and when entries were applied.
+    /// Restarts the reads whose rooms have been folded, and drops those in `awaitingReplay` that are past their
+    /// deadline. Call it at every tick, and when entries were applied.
     func advance() {
         guard isWaiting, context.now >= nextReview else { return }
         nextReview = context.now + .milliseconds(5)
@@ -82,6 +89,7 @@ final class FoldedReads {
         if context.now < waiting.deadline { owner.answer(waiting.request, to: waiting.node) }
     }
 
+    /// Reads the page's spilled bodies from the log, in as many log reads as it takes, and then sends the reply.
     private func load(_ page: FoldedPage, into reply: FetchReply, for waiting: Waiting) {
         let wanted = page.wanted
         guard let first = wanted.first else {
@@ -95,6 +103,9 @@ final class FoldedReads {
             loads -= 1
             defer { while loads < FoldedReads.loadsMax, let next = awaitingLog.popFirst() { restart(next) } }
             guard owner.isServing, owner.term == term, let entries else { return }
+            // The page is outdated if, during the log read, the state or its epochs were replaced
+            // (`CopyState.resetAt`), an erasure may have reached the room, or the first wanted entry was dropped from
+            // the log.
             let isOutdated = owner.withState {
                 $0.copy.resetAt != resetAt || $0.erasures.mayConcern(reply.room, after: reply.erasures)
                     || first < $0.logFloor && entries.first?.index != first

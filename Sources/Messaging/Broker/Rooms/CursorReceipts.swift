@@ -1,13 +1,16 @@
 import Primitives
 
-/// An owner's unanswered requests for receipts. A relay asks for a receipt to learn that the consumers' cursors it has
-/// sent are stored, so the owner answers only once the log entry with those cursors is applied.
+/// The requests for receipts that an owner has yet to answer. A *cursor* is a consumer's position in a room, and a
+/// relay asks for a *receipt* to learn that the cursors it has sent are stored. The owner therefore answers only once
+/// the log entry with those cursors is applied.
 struct CursorReceipts {
     private struct Row {
         let node: NodeID
         let token: UInt64
-        /// The number of gathered entries that have to be proposed before `index` is final.
+        /// How many of the log entries that the owner had collected when the request arrived are not yet proposed to
+        /// Raft.
         var unproposed: Int
+        /// The entry that must be applied before the answer. Final once `unproposed` is 0.
         var index: LogIndex
     }
 
@@ -19,7 +22,8 @@ struct CursorReceipts {
 
     mutating func noteCursors(from node: NodeID) { senders.insert(node) }
 
-    /// Returns false if the receipt has no cursors to wait for.
+    /// Keeps a request until the owner's entries so far are applied: those up to `lastIndex`, and `unproposed` more.
+    /// Returns false if `node` has sent no cursors since its last request; the caller then answers at once.
     mutating func hold(_ token: UInt64, for node: NodeID, unproposed: Int, lastIndex: LogIndex) -> Bool {
         guard senders.remove(node) != nil else { return false }
         if rows.contains(where: { $0.node == node && $0.token == token }) { return true }
@@ -27,6 +31,7 @@ struct CursorReceipts {
         return true
     }
 
+    /// Notes that the owner has proposed its next collected entry, which got this index.
     mutating func noteProposed(_ index: LogIndex) {
         for row in rows.indices where rows[row].unproposed > 0 {
             rows[row].unproposed -= 1
@@ -34,6 +39,7 @@ struct CursorReceipts {
         }
     }
 
+    /// Removes and returns the requests that can be answered now that the log is applied up to `applied`.
     mutating func takeDue(applied: LogIndex) -> [(node: NodeID, token: UInt64)] {
         func isDue(_ row: Row) -> Bool { row.unproposed == 0 && row.index <= applied }
         defer { rows.removeAll(where: isDue) }

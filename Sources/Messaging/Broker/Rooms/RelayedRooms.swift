@@ -5,23 +5,27 @@ import Rooms
 
 /// The rooms of one partition in which this node has subscribers. It passes their messages to the hubs, in order.
 ///
-/// Each room that any hub needs is registered with the owner once for the whole node. This class knows the next offset
-/// of the room. If it notices a hole, it asks the owner for the missing messages before it passes on any others.
+/// Each room that any hub needs is *registered* with the partition's owner once for the whole node: the owner then
+/// sends this node the room's messages. This class knows the next offset of each room. If it notices a hole in the
+/// offsets, it asks the owner for the missing messages before it passes on any others.
 final class RelayedRooms {
     private struct Room {
         enum State: Equatable {
             /// The room has to be registered when there is an owner.
             case wanted
-            /// The owner has not answered the request with this token. Messages that arrive before the answer are
-            /// ignored.
+            /// The owner has not answered the registration with this token. Stored messages that arrive before the
+            /// answer are ignored.
             case registering(UInt64)
+            /// The owner has answered, and its messages are passed on.
             case live
         }
 
+        /// The hubs that have subscribers in the room.
         var hubs = ShardSet()
         /// The hubs that wait for the owner's answer.
         var waiting = ShardSet()
         var state = State.wanted
+        /// Whether the room's delivery class stores messages in the log, according to this node's settings.
         var isStored: Bool
         /// The number of subscribers on all hubs.
         var subscribers: Int32 = 0
@@ -29,10 +33,11 @@ final class RelayedRooms {
         var epoch: UInt64 = 0
         /// The offset of the next message.
         var next: UInt64 = 0
+        /// Earlier epochs of the room whose history continues in `epoch`.
         var formerEpochs: [HubMessage.FormerEpoch] = []
     }
 
-    /// The relay owns this.
+    /// Unowned, because the relay holds this object.
     private unowned let relay: RoomRelay
     private let context: ShardContext
     private var rooms: [RoomName: Room] = [:]
@@ -56,7 +61,8 @@ final class RelayedRooms {
         hasWanted = true
     }
 
-    /// There has been no owner for a while. Subscriptions to best-effort rooms begin without one.
+    /// Called when the partition has had no reachable owner for a while (`Relay.isDegraded`). Lets waiting
+    /// subscriptions to best-effort rooms begin without an owner.
     func degraded() { for name in order where rooms[name]?.isStored == false { answerWaiting(name) } }
 
     func settingsChanged() {
@@ -86,6 +92,8 @@ final class RelayedRooms {
 
     // MARK: Registering rooms
 
+    /// Adds a hub and its `count` subscribers to the room. The hub gets `.registered` once the room is live, or, for a
+    /// best-effort room, once the relay is degraded.
     func register(_ name: RoomName, hub: Int, count: Int32) {
         if rooms[name] == nil {
             rooms[name] = Room(isStored: isStored(name))
@@ -106,6 +114,7 @@ final class RelayedRooms {
         }
     }
 
+    /// Removes a hub and its `count` subscribers from the room. After the last hub, tells the owner to stop sending.
     func unregister(_ name: RoomName, hub: Int, count: Int32) {
         guard rooms[name] != nil else { return assertionFailure("a hub leaves a room that it is not in") }
         rooms[name]?.subscribers -= count
@@ -149,6 +158,7 @@ final class RelayedRooms {
         hasWanted = true
     }
 
+    /// Registers the rooms in the state `.wanted`. The relay calls this at its tick, while there is an owner.
     func registerWanted() {
         guard hasWanted else { return }
         hasWanted = false
@@ -158,6 +168,7 @@ final class RelayedRooms {
         }
     }
 
+    /// Tells the hubs in `waiting` that the room is registered, and at which epoch and offset it continues.
     private func answerWaiting(_ name: RoomName) {
         guard let room = rooms[name], !room.waiting.isEmpty else { return }
         rooms[name]?.waiting = ShardSet()
@@ -171,15 +182,16 @@ final class RelayedRooms {
 
     // MARK: Messages of rooms
 
-    /// Takes messages from the owner.
+    /// Takes messages from the owner, and passes them on if they continue at the room's next offset.
     func receive(_ name: RoomName, _ epoch: UInt64, _ publications: [Publication]) {
         guard let room = rooms[name] else { return }
         // Epoch 0 marks best-effort messages. `isStored` cannot decide that, because the owner may learn of a change of
-        // the room's class earlier or later than this node.
+        // the room's delivery class earlier or later than this node.
         guard epoch != 0 else { return forward(name, epoch: 0, publications) }
         guard room.state == .live else { return }
-        // An empty list means that the owner shed messages because its link was saturated, or that the room's
-        // durable stream has changed.
+        // An empty list asks this relay to register again. The owner sends one if it shed messages because its link was
+        // saturated, if the room's history was reset, or if the room's state in the Durable Streams protocol has
+        // changed.
         guard let first = publications.first, let last = publications.last else { return register(name) }
         if epoch == room.epoch, first.offset == room.next, last.offset &- first.offset == publications.count - 1 {
             rooms[name]?.next = last.offset + 1
@@ -209,13 +221,15 @@ final class RelayedRooms {
         if reply.status == .ok { registered(reply, room) } else { want(reply.room) }
     }
 
-    /// Registers the room again if the reply to a read shows another epoch, so that the hubs get the room's reset. A
-    /// hub that is catching up drops such a reply and waits for the reset, which would otherwise come only with the
-    /// room's next message.
+    /// Registers the room again if the reply to a history read shows another epoch, so that the hubs get a
+    /// `resetNotice`. A hub that is catching up drops a reply of another epoch and waits for that notice, which would
+    /// otherwise come only with the room's next message.
     func noteEpoch(_ epoch: UInt64, of name: RoomName) {
         if let room = rooms[name], room.state == .live, room.epoch != epoch { want(name) }
     }
 
+    /// Takes the owner's answer to a registration: adopts a new epoch, or passes on the messages that were missed. The
+    /// room becomes live, unless it has to be registered again for further messages.
     private func registered(_ reply: FetchReply, _ room: Room) {
         let name = reply.room
         rooms[name]?.formerEpochs = reply.continuedEpochs.map {
@@ -252,9 +266,9 @@ final class RelayedRooms {
         answerWaiting(name)
     }
 
-    /// Tells hubs that the room has a new epoch. With two regions, the notice also says where the old epoch ended,
-    /// because there an epoch can end while the room has subscribers: at a forced promotion, or when the primary, which
-    /// does not know the standby's subscribers, deletes the room.
+    /// Returns the message that tells hubs that the room has a new epoch. With two regions, it also says where the old
+    /// epoch ended, because with a standby an epoch can end while the room has subscribers: at a forced promotion, or
+    /// when the primary, which does not know the standby's subscribers, deletes the room.
     private func resetNotice(for room: Room, _ reply: FetchReply) -> HubMessage {
         guard context.control.region != nil else { return .roomReset(reply.room) }
         let position = Position(epoch: reply.head.epoch, offset: reply.lineage.end(of: room.epoch))

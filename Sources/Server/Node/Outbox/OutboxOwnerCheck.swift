@@ -3,12 +3,15 @@ import EventLoops
 import PeerProtocol
 import Primitives
 
-/// Finds out whether the node that should read an outbox knows of it. One that does reports its own lag, so each owner
-/// is asked only until it has said so. Confined to a shard's loop.
+/// Finds out whether the node that should read a PostgreSQL outbox has that outbox in its configuration, by looking for
+/// the outbox in that node's metrics. A node that has the outbox reports any delays itself, so once it has confirmed,
+/// it is not asked again during its term as owner (see `problem`). Confined to a shard's loop.
 final class OutboxOwnerCheck: @unchecked Sendable {
+    /// The least time between two requests.
     private static let pause = Interval.seconds(5)
     private static let request = AdminRequest(isPost: false, target: "/metrics?prefix=postgres_outbox_reading")
 
+    /// The label `outbox="NAME"`, as it appears in the metrics.
     private let label: [UInt8]
     private let shard: Shard
     private let members: ClusterMembers
@@ -25,7 +28,8 @@ final class OutboxOwnerCheck: @unchecked Sendable {
     }
 
     /// Returns why the outbox may have no reader, or nil if the node that should read it has confirmed that it knows
-    /// the outbox. That node is `owner`, the owner of the outbox's `failed_room`.
+    /// the outbox. That node is `owner`, the owner of the room to which the outbox reports failed rows (`failed_room`).
+    /// The request to that node runs in the background, so its answer affects only later calls.
     func problem(with owner: (node: NodeID, term: Term)?, at now: Instant) -> String? {
         guard let owner else { return "its failed_room has no owner, so no node reads it" }
         guard owner.term != confirmed else { return nil }

@@ -2,11 +2,13 @@ import Primitives
 
 /// What a replica keeps in memory of a group of *spilled* messages, whose bodies are only in the log (`SpillRecord`):
 /// about ten bytes of metadata each. The messages are of one room, have their bodies in one log entry, and are
-/// neighbours in the order of their versions. A message's version is the offset of its latest change, or else its own.
+/// neighbours in the order of their versions. A message's version is the offset of its latest change, or its own offset
+/// if it was never changed.
 struct SpillBlock: Sendable {
-    /// The version and the time of the message that was first when the block was made.
+    /// The log entry with the bodies, and the version and the time of the message that was first when the block was
+    /// made. `packed` stores versions and times as differences from these.
     private(set) var base: FoldedMessage.Base
-    /// In the order of their versions.
+    /// The messages' metadata, encoded by `FoldedMessage.pack`, in the order of their versions.
     private var packed: [UInt8]
     /// The number of messages that were never changed.
     private(set) var unchanged: Int
@@ -19,15 +21,16 @@ struct SpillBlock: Sendable {
             assert(message.body == nil && message.place?.entry ?? entry == entry, "the bodies are in the block's entry")
             message.pack(into: &writer, from: base)
         }
-        // The copy has no spare capacity.
+        // Copying the bytes drops the writer's spare capacity.
         packed = writer.bytes.withUnsafeBytes { [UInt8]($0) }
         unchanged = messages.count { !$0.isChanged }
     }
 
     var isEmpty: Bool { packed.isEmpty }
+    /// About how many bytes of memory the block takes, including a fixed overhead.
     var memory: Int { packed.count + 96 }
 
-    /// Returns the first message that is wanted, and its bytes.
+    /// Returns the first message that passes `isWanted`, and its range in `packed`.
     private func find(_ isWanted: (FoldedMessage) -> Bool) -> (message: FoldedMessage, bytes: Range<Int>)? {
         packed.withUnsafeBytes { raw in
             var reader = ByteReader(raw)
@@ -62,7 +65,7 @@ struct SpillBlock: Sendable {
         if !message.isChanged { unchanged -= 1 }
     }
 
-    /// - Parameter message: has the version of the one that it replaces.
+    /// Replaces the message that has the same version as `message`, if there is one.
     mutating func update(_ message: FoldedMessage) {
         guard let bytes = find({ $0.version == message.version })?.bytes else { return }
         var writer = ByteWriter()
@@ -70,7 +73,8 @@ struct SpillBlock: Sendable {
         packed.replaceSubrange(bytes, with: writer.bytes)
     }
 
-    /// Points the block at its entry's index in this log. Needed on a standby, whose indexes differ from the primary's.
+    /// Converts the index of the block's log entry with `local`. A standby cluster needs this when it installs the
+    /// primary's snapshot, because the same entry has different indexes in the two clusters' logs.
     mutating func renumberEntry(_ local: (LogIndex) -> LogIndex) { base.entry = local(base.entry) }
 
     func encode(into writer: inout ByteWriter) {

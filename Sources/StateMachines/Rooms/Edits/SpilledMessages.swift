@@ -1,39 +1,41 @@
 import DequeModule
 import Primitives
 
-/// The folded messages of a room whose bodies are in the log. Since feature level 6.
+/// A room's *spilled* messages: the folded messages (messages with their changes applied) whose bodies were moved from
+/// memory to the log. Their metadata is kept here, in `SpillBlock`s. Since feature level 6.
 ///
-/// Messages are looked up by version. An unchanged message's version is its offset, so only changed messages need an
-/// index from offset to version.
+/// Messages are looked up by *version*, the offset of their latest change. An unchanged message's version is its
+/// offset, so only changed messages need an index from offset to version.
 struct SpilledMessages: Sendable {
     private struct Changed: Sendable {
         let offset: UInt64
         let version: UInt64
     }
 
-    /// About what a record needs for a message besides its body.
+    /// About how many bytes a `SpillRecord` needs for a message besides its body.
     private static let logOverhead = 16
 
     /// Sorted by version. None is empty.
     private var blocks: Deque<SpillBlock> = []
-    /// Sorted by offset.
+    /// The index from offset to version, sorted by offset.
     private var changed: Deque<Changed> = []
-    /// By version: the bodies that are too large for the log.
+    /// By version: the bodies that are too large for a log entry, and therefore stay in memory.
     private var oversized: [UInt64: [UInt8]] = [:]
-    /// Includes the oversized bodies.
+    /// The bytes of memory that `blocks` and `oversized` take.
     private var blockMemory = 0
     private(set) var count = 0
     private(set) var bodyBytes = 0
-    /// About how much of the log they need.
+    /// About how many bytes the messages take in the log.
     private(set) var logBytes = 0
 
     init() {}
 
     var memory: Int { blockMemory + changed.count * MemoryLayout<Changed>.stride }
+    /// The message with the lowest version.
     var oldest: FoldedMessage? { blocks.first?.first }
     var lowestChangedOffset: UInt64? { changed.first?.offset }
 
-    /// The only block that may have this version.
+    /// The index in `blocks` of the only block that may have this version.
     private func block(of version: UInt64) -> Int? {
         let after = blocks.firstSorted { $0.base.version > version }
         return after > 0 ? after - 1 : nil
@@ -57,8 +59,8 @@ struct SpilledMessages: Sendable {
         return message(version: version).flatMap { $0.offset == offset ? $0 : nil }
     }
 
-    /// The highest version whose time is before `horizon`. It may be the base version of a block whose first message
-    /// has since been changed or removed.
+    /// The highest version whose time is before `horizon`. The result need not belong to a current message: it can be a
+    /// block's `base.version`, which stays when the block's first message is changed or removed.
     func lastVersion(before horizon: Timestamp) -> UInt64? {
         let after = blocks.firstSorted { $0.base.time >= horizon }
         guard after > 0 else { return nil }
@@ -67,12 +69,14 @@ struct SpilledMessages: Sendable {
 
     // MARK: Changing
 
+    /// Adds a message to the totals if `sign` is 1, or subtracts it if `sign` is -1.
     private mutating func tally(_ message: FoldedMessage, _ sign: Int) {
         count += sign
         bodyBytes += sign * message.size
         if message.place != nil { logBytes += sign * (message.size + SpilledMessages.logOverhead) }
     }
 
+    /// Runs `body` on a block, updates `blockMemory`, and removes the block if it has become empty.
     private mutating func change(block row: Int, _ body: (inout SpillBlock) -> Void) {
         blockMemory -= blocks[row].memory
         body(&blocks[row])
@@ -83,9 +87,9 @@ struct SpilledMessages: Sendable {
         if !oversized.isEmpty { blockMemory -= oversized.removeValue(forKey: version)?.count ?? 0 }
     }
 
-    /// Adds a block. No other may have a version between its first and its last.
+    /// Adds `messages` as one block. No other block may have a version between those of the first and the last message.
     ///
-    /// - Parameter messages: their bodies are in `entry`, unless they are oversized and still resident.
+    /// - Parameter messages: their bodies are in `entry`, unless they are oversized and still in memory.
     mutating func insert(_ messages: [FoldedMessage], in entry: LogIndex) {
         guard !messages.isEmpty else { return }
         for message in messages {
@@ -111,10 +115,11 @@ struct SpilledMessages: Sendable {
         dropOversizedBody(message.version)
         tally(message, -1)
         if message.isChanged { changed.remove(at: changed.firstSorted { $0.offset >= message.offset }) }
-        // A deque keeps its capacity.
+        // Frees the deques, which keep their capacity when they are emptied.
         if count == 0 { self = SpilledMessages() }
     }
 
+    /// Drops the body of the message at `offset`, and keeps the message as `.erased`.
     mutating func erase(_ offset: UInt64) {
         guard var message = self[offset], let row = block(of: message.version) else { return }
         tally(message, -1)
@@ -149,13 +154,15 @@ struct SpilledMessages: Sendable {
         change(block: row) { $0 = SpillBlock(messages, in: entry) }
     }
 
+    /// Converts the blocks' log indexes from the primary's to a standby's (see `SpillBlock.renumberEntry`).
     mutating func renumberEntries(_ local: (LogIndex) -> LogIndex) {
         for row in blocks.indices { blocks[row].renumberEntry(local) }
     }
 
     // MARK: Reading
 
-    /// The messages of all blocks that pass `isWanted`, from a version on, or in reverse from below it.
+    /// Iterates over the messages of the blocks that pass `isWanted`: upwards from the version `from`, or, if
+    /// `isReversed`, downwards from below `from`.
     private func byVersion(from: UInt64, isReversed: Bool, in isWanted: @escaping (SpillBlock) -> Bool)
         -> AnyIterator<FoldedMessage>
     {
@@ -173,8 +180,8 @@ struct SpilledMessages: Sendable {
         }
     }
 
-    /// Returns all messages from `from` on, split over iterators that are each sorted by `order`. The caller merges
-    /// them.
+    /// Returns all messages from `from` on, or those below `from` if `order` is `.reversed`. They are split over
+    /// iterators that are each sorted by `order`. The caller merges the iterators.
     func messages(in order: FoldOrder, from: UInt64) -> [AnyIterator<FoldedMessage>] {
         guard count > 0 else { return [] }
         guard order != .versions else { return [byVersion(from: from, isReversed: false) { _ in true }] }
@@ -197,7 +204,7 @@ struct SpilledMessages: Sendable {
         for version in oversized.keys.sorted() { writer.writeBytes(oversized[version] ?? []) }
     }
 
-    /// - Parameter versions: those that its messages may have.
+    /// - Parameter versions: the range in which the versions of the decoded messages must lie.
     init(from reader: inout ByteReader, versions: Range<UInt64>) throws(DecodeError) {
         var lowest = versions.lowerBound
         var unsorted: [Changed] = []

@@ -1,17 +1,20 @@
 import Primitives
 
-/// The version of an outbox table's columns. The numbers are only ever compared.
+/// The version of a PostgreSQL outbox table's columns `created_at`, `method` and `payload`. The numbers are only ever
+/// compared for equality, to detect a *migration*: a change of the table's schema.
 package struct OutboxColumns: Equatable, Sendable {
-    /// The table's OID, which a dump and restore changes too.
+    /// Identifies the table by its OID. A dump and restore gives the table a new OID.
     package var table: UInt64
+    /// A hash of the columns' types.
     package var types: UInt64
-    /// Changes with each `ALTER COLUMN`, even if a later one restores the type.
+    /// A hash of the `xmin` of the columns' rows in `pg_attribute`. It changes with each `ALTER COLUMN`, even if a
+    /// later one restores the type.
     package var revision: UInt64
     /// A hash of the type and the revision of `created_at`, which shows whether a migration may have moved the row's
-    /// time. For a time in whole seconds, it covers only the type.
+    /// time. If the row's time is in whole seconds, the hash covers only the type (see `OutboxExchanges.swift`).
     package var createdAtVersion: UInt32 = 0
-    /// Of the sequence that makes the IDs: a hash of its options, such as its type, and the number of its data file
-    /// (`pg_relation_filenode`). Both are 0 if there is no sequence.
+    /// These two describe the sequence that generates the row IDs: a hash of its options, such as its type, and the
+    /// number of its data file (`pg_relation_filenode`). Both are 0 if there is no sequence.
     package var sequenceOptions: UInt32 = 0
     package var sequenceFile: UInt32 = 0
 
@@ -21,25 +24,27 @@ package struct OutboxColumns: Equatable, Sendable {
         self.revision = revision
     }
 
-    /// Whether the sequence was restarted or restored, so that IDs may be in use again. PostgreSQL then gives it a new
-    /// file. A change of its options does that too, so a new file counts only if the options are the same.
+    /// Whether the sequence was restarted or restored, so that IDs may be in use again. PostgreSQL then gives the
+    /// sequence a new data file. A change of the sequence's options does that too, so a new file counts only if the
+    /// options are the same.
     func hasRestartedIDs(since earlier: OutboxColumns) -> Bool {
         sequenceOptions == earlier.sequenceOptions && sequenceFile != earlier.sequenceFile
     }
 }
 
 /// When an outbox row was created, and under which version of the table's columns. It accompanies each *step* of the
-/// row, such as the publish to one room of a broadcast. Since feature level 6.
+/// row: one of the row's API calls, such as the publish to one room of a broadcast. Since feature level 6.
 ///
 /// Partitions recognize a repeated step by its `OutboxReceipt`, a digest of the row's bytes, but a migration changes
 /// those bytes. This type recognizes the row after a migration, and distinguishes it from a new row that reuses its ID.
 package struct OutboxCreation: Equatable, Sendable {
+    /// One second in microseconds, the unit of all times in this type.
     private static let second: UInt64 = 1_000_000
-    /// All time zones differ by multiples of this, and by at most 26 hours.
+    /// All time zones differ by multiples of `zoneStep` (15 minutes), and by at most `zoneSpan` (26 hours).
     private static let zoneStep = 15 * 60 * second
     private static let zoneSpan = 26 * 4 * zoneStep
 
-    /// The row's `created_at`, since 1970. One without a time zone counts as UTC.
+    /// The row's `created_at`, since 1970. A `created_at` without a time zone counts as UTC.
     package var microseconds: Int64
     package var columns: OutboxColumns
     /// A hash of the row's method and payload that ignores how the JSON is formatted (`JSONFingerprint`). Nil for a
@@ -47,7 +52,7 @@ package struct OutboxCreation: Equatable, Sendable {
     package var fingerprint: UInt64?
     /// The number of the step within its row, from 1. Step 0 is the message that reports a failed row.
     package var step: UInt64 = 0
-    /// The row was inserted after its reader had found the table empty, so no earlier reader has published it.
+    /// The row was inserted after its `OutboxReader` had found the table empty, so no earlier reader has published it.
     package var isNew = false
     /// The row was inserted after its table was last altered, so no migration has moved its time.
     package var hasOriginalTime = false
@@ -57,14 +62,14 @@ package struct OutboxCreation: Equatable, Sendable {
         self.columns = columns
     }
 
-    /// Whether this is the row of `earlier`, although its bytes differ.
+    /// Whether `self` and `earlier` describe the same row, although the row's bytes differ.
     func isSameRow(as earlier: OutboxCreation) -> Bool {
         guard !isNew else { return false }
         return fingerprint == earlier.fingerprint && microseconds == earlier.microseconds || isMigration(of: earlier)
     }
 
-    /// Whether a change of the columns may have turned `earlier` into this. It can move the time to another zone, and
-    /// round or truncate it.
+    /// Whether a change of the columns may have turned `earlier` into `self`. A migration can move `created_at` to
+    /// another zone, and round or truncate it.
     package func isMigration(of earlier: OutboxCreation) -> Bool {
         let old = earlier.columns
         let new = columns
@@ -73,12 +78,13 @@ package struct OutboxCreation: Equatable, Sendable {
         guard old.createdAtVersion != new.createdAtVersion, !hasOriginalTime else {
             return microseconds == earlier.microseconds
         }
+        // The coarsest power of ten, up to a second, to which the new time may have been rounded.
         var precision = OutboxCreation.second
         while !microseconds.magnitude.isMultiple(of: precision) { precision /= 10 }
         let shift = (microseconds &- earlier.microseconds).magnitude
         // Times in whole seconds can differ by a time zone's offset by chance, which is unlikely with fractions. So if
-        // the ID may have been reused, such a time counts as another row's: publishing a row twice is better than
-        // losing one.
+        // the ID may have been reused, a time in whole seconds that has moved by a second or more counts as another
+        // row's: publishing a row twice is better than losing one.
         if precision == OutboxCreation.second, new.hasRestartedIDs(since: old) { return shift < precision }
         let rest = shift % OutboxCreation.zoneStep
         return shift < OutboxCreation.zoneSpan + precision && min(rest, OutboxCreation.zoneStep - rest) < precision

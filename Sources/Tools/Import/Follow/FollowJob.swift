@@ -1,9 +1,11 @@
 import CommandKit
 import JSON
 
-/// The work of `vencejo export --follow`, on a thread of its own.
+/// Runs `vencejo export --follow`, which keeps copying a cluster's changed keys to a Redis server. The work is done by
+/// a `FollowRun`, on a thread of its own.
 package enum FollowJob {
-    /// Returns whether both sides were equal at the end. SIGINT and SIGTERM tell the export to finish.
+    /// Returns whether the export ended without a failure, with the cluster and `target` equal. SIGINT and SIGTERM tell
+    /// the export to finish.
     package static func run(from endpoints: [RedisEndpoint], to target: RedisEndpoint, replaces: Bool, isJSON: Bool)
         async -> Bool
     {
@@ -31,9 +33,11 @@ package enum FollowJob {
 
 /// Reports the progress and the result of `vencejo export --follow`.
 final class FollowReport {
+    /// The number of copies so far. A key that was copied twice counts twice.
     var copied = 0
     private let isJSON: Bool
     private let terminal: Terminal
+    /// When a line of progress was last printed. Output that is not interactive gets one every 10 seconds.
     private var lastLine = ImportClock.now
     private var wasEqual = false
 
@@ -44,8 +48,11 @@ final class FollowReport {
 
     func note(_ text: String) { if isJSON { Output.error("vencejo: \(text)") } else { terminal.line("-- \(text)") } }
 
+    /// Shows the progress, and tells the user when the cluster and the target have become equal.
+    ///
     /// - Parameters:
-    ///   - lag: in seconds.
+    ///   - waiting: the number of keys that are queued for copying.
+    ///   - lag: for how many seconds the oldest of those keys has waited.
     ///   - isScanningAllKeys: the export is still going through all keys, rather than only the changed ones.
     func show(waiting: Int, lag: Double, isScanningAllKeys: Bool, isEqual: Bool) {
         let milliseconds = Int(lag * 1000)

@@ -5,7 +5,7 @@ import ClusterConfiguration
 import CommandKit
 import Primitives
 
-/// `vencejo reload`.
+/// `vencejo reload`: asks every node to reread its configuration file, and prints what each has applied.
 struct ReloadCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "reload",
@@ -16,6 +16,7 @@ struct ReloadCommand: AsyncParsableCommand {
             their files.
             """
     )
+    /// The most items that are printed of each list in a node's report.
     private static let shownMax = 20
 
     @Flag(help: "Change nothing, and also show how many clients would lose a room, and which retention would shorten.")
@@ -34,7 +35,8 @@ struct ReloadCommand: AsyncParsableCommand {
         let cluster = try await EveryNode(configuration).cluster
         var reports = await cluster.each { await ask($0.id, in: cluster) }
         if configuration.cluster.mode == .standalone {
-            // A standalone node's file may already list the nodes of a planned cluster. Those are not failures.
+            // A standalone node's file may already list the nodes of a planned cluster. Those nodes do not run yet, so
+            // their missing answers are not failures.
             reports.removeAll { report in !cluster.endpoints.contains { $0.name == report.node } }
         }
         if json {

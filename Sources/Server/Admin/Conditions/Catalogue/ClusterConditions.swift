@@ -1,4 +1,6 @@
-/// The conditions about nodes, their links, replicas and settings.
+/// The alerts (`Condition`) about nodes, their links, replicas, settings, backups and certificates. `for:` is how many
+/// seconds a condition must hold before it is reported, and `run:` is the command that shows the cause. Shared signals,
+/// such as `linkDown` and `isolated`, are defined in `ConditionGroup`.
 enum ClusterConditions: ConditionGroup {
     static let all: [Condition] = [
         Condition(
@@ -94,6 +96,7 @@ enum ClusterConditions: ConditionGroup {
             "ReplicaLagging",
             .warning,
             "The replicas on {peer} are more than a second behind",
+            // More than 20 entries behind, and more than one second's worth at the last minute's rate.
             when: .metric("replication_lag_entries").summed(over: "partition").above(20)
                 .above(.increase("log_entries_total").over(.constant(60))).unless(linkDown, on: "peer"),
             for: 120,
