@@ -109,7 +109,7 @@ struct ConditionExample {
         "ErrorsRose": "errors_rose,kind=refused_http,what=these 0 1",
         "ClusterTrafficFell": "active_sessions 100 19",
         "RequestsRefused": """
-        requests_refused_total,reason=publishRole +9 +11; messages_received_total +10000
+        requests_refused_total,reason=publishRole +1; publishes_refused_total +9 +11; messages_received_total +10000
         slo_ratio,objective=errors 0.001
         """,
         "ClientErrorsHigh": "client_errors_total +49 +51; messages_received_total +1000",

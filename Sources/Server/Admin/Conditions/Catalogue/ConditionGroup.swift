@@ -36,9 +36,11 @@ extension ConditionGroup {
     static var keysFull: Signal { keysUsage.unless(keysUsage.below(1)) }
     /// Refused or invalid requests exceed the share of received messages that `slo.error_ratio` allows.
     static var refusing: Signal {
-        Signal.increase("requests_refused_total").summed(over: "reason").above(0)
-            .or(.increase("publishes_refused_total").above(0)).or(.increase("api_calls_invalid_total").above(0))
-            .above(.increase("messages_received_total").times(ratio("errors")))
+        // `or` keeps only its left side where both have a value, so each counter is compared by itself.
+        let allowed = Signal.increase("messages_received_total").times(ratio("errors"))
+        return Signal.increase("requests_refused_total").summed(over: "reason").above(allowed)
+            .or(.increase("publishes_refused_total").above(allowed))
+            .or(.increase("api_calls_invalid_total").above(allowed))
     }
     /// A shard was busy for more than 80% of the last minute.
     static var saturated: Signal { Signal.increase("event_loop_busy_seconds_total").over(.constant(60)).above(0.8) }
