@@ -109,8 +109,8 @@ package final class LiveSettings: Sendable {
 
     /// Runs `body`, and then unregisters the parts that it has added.
     package func scoped<Value>(_ body: () async throws -> Value) async rethrows -> Value {
-        let before = state.withLock { ($0.keys, $0.parts) }
-        defer { state.withLock { ($0.keys, $0.parts) = before } }
+        let before = state.withLock { ($0.keys, $0.parts, $0.warnings) }
+        defer { state.withLock { ($0.keys, $0.parts, $0.warnings) = before } }
         return try await body()
     }
 
