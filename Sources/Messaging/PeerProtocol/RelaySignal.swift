@@ -5,7 +5,9 @@ package enum RelaySignal: Equatable, Sendable {
     /// To the owner: the relay has sent all its registrations, such as its subscriptions. Answers the owner's
     /// `RollCall`, and names the run of the relay's node.
     case registered(RunID)
-    /// To a relay: send no commands or messages until `resume`, and answer with `paused`.
+    /// To a relay: send no commands or best-effort messages until `resume`, and answer with `paused`. An
+    /// `OwnerHandover` pauses the relays to empty the links before the next owner takes over. It asks more than once,
+    /// so `round` is a random number that matches each answer to its request.
     case pause(round: UInt64)
     /// To the owner: the relay has received everything that was sent before the `pause`.
     case paused(round: UInt64)

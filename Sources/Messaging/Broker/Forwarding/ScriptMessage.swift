@@ -4,8 +4,8 @@ import Primitives
 import Rooms
 
 /// A message that a script or transaction has published, on its way from the forwarding queue of a key partition to a
-/// stored room. `MessageForwarder` sends it there. A restore that dissolves the key partition writes it into the room's
-/// log instead.
+/// stored room. `MessageForwarder` sends it there. A restore that changes the number of key partitions does not keep
+/// their queues, so `RestoredKeys` writes the message directly into the room's log instead.
 package struct ScriptMessage {
     /// An upper bound for the bytes that a publish command needs besides the room's name and the payload.
     private static let commandOverhead = 64

@@ -10,7 +10,8 @@ package protocol ErasureTransport: Sendable {
 
     /// The members' names.
     var names: [String] { get }
-    /// True in standalone mode. `names` may then include nodes of the configuration file that do not run.
+    /// True with `cluster.mode = "standalone"`, where a node runs as a cluster of one. `names` may then include nodes
+    /// of the configuration file that do not run.
     var isStandalone: Bool { get }
 
     /// Finds out again who the members are.

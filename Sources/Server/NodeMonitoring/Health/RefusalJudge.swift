@@ -5,8 +5,8 @@ import Sessions
 /// Judges whether a node turns away the clients that it should serve.
 ///
 /// Strangers can cause any number of refusals, and a node with long-lived clients sees few good handshakes. A high
-/// share of bad origins, credentials or handshakes therefore only counts with a second sign: this node's settings
-/// differ from those of the others, or the whole cluster has no clients.
+/// share of bad origins, credentials or handshakes, or of refusals by the connect hook, therefore only counts with a
+/// second sign: this node's settings differ from those of the others, or the whole cluster has no clients.
 package struct RefusalJudge {
     enum Port: Sendable { case gateway, redis }
 

@@ -31,7 +31,7 @@ extension PartitionState {
             }
         }
         folds.noteSpill(at: FoldedRooms.LogStart(index: index, clock: now))
-        // Reports the cost of applying the record: four messages count as much as one visit to a room.
+        // `roomVisits` measures the cost of applying entries, in rooms touched. Four messages count as one room.
         roomVisits += record.messages.count / 4
     }
 

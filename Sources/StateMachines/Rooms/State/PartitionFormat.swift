@@ -1,9 +1,9 @@
 /// The versions of the rules that a `PartitionState` follows, which are also the formats of its snapshots. A log entry
 /// raises a partition's format, so that all replicas change at the same index. Each format includes the earlier ones.
 package enum PartitionFormat {
-    /// The format of version 0.1.0. Rooms are never deleted, and messages are never moved.
+    /// The format of version 0.1.0. Rooms are never deleted, and messages stay in their original log entries.
     static let first: UInt8 = 2
-    /// From this format on, rooms can be deleted and messages can be moved.
+    /// From this format on, rooms can be deleted, and a `LogSweep` can move retained messages to the end of the log.
     package static let deletion: UInt8 = 3
     /// From this format on, the positions of consumers belong to users.
     static let user: UInt8 = 4
@@ -26,8 +26,9 @@ package enum PartitionFormat {
     /// From this format on, folded messages record whether the sender or a backend changed them. A partition adopts it
     /// with the first change that names its editor.
     static let editor: UInt8 = 12
-    /// From this format on, the `ErasureLedger` has the stages of erasures. A partition adopts it when it first
-    /// rewrites its log for an erasure, or records a stage.
+    /// From this format on, the `ErasureLedger` records two stages of an erasure: *searched* (the copies of its
+    /// messages are erased too) and *finished* (all members' files are clean). A partition adopts the format when it
+    /// first rewrites its log for an erasure, or records a stage.
     package static let finish: UInt8 = 13
     /// From this format on, folded messages can be *spilled*: moved from memory into the log. A partition with editable
     /// rooms adopts it at the owner's command, once the cluster's feature level allows spilling.

@@ -22,7 +22,7 @@ struct SettingsReview {
     private let former: NamespaceIndex
     /// Nil if they are unchanged.
     private let origins: OriginPatterns?
-    /// Clients have to prove their names from now on.
+    /// The new settings turn authentication on.
     private let beginsAuthentication: Bool
     /// A connect hook decides on clients without a token from now on.
     private let gainsConnectHook: Bool
@@ -119,6 +119,8 @@ struct SettingsReview {
     }
 
     private mutating func verdict(on membership: ClientSession.Membership, of session: ClientSession) -> Verdict {
+        // A membership that `followsRoster` subscribes to a live member list. The rules of the room whose members it
+        // lists apply, so that room is its `guardedRoom`. For other memberships, it is the subscribed room itself.
         let room = membership.guardedRoom
         let row = membership.followsRoster ? former.row(of: room) : membership.namespace
         if hasOtherAccess(room, formerRow: row) {
@@ -138,6 +140,7 @@ struct SettingsReview {
         guard old !== new else { return .keep }
         let usesDeltas =
             membership.wantsDeltas || (session.extras.outputStamp as? DeltaStamp)?.covers(membership.room) == true
+        // `presence.answers` means that presence queries are enabled, and `announces` that joins and leaves are sent.
         let losesFeature =
             usesDeltas && !new.hasDeltas || membership.map == .keys && old.isKeyed && !new.isKeyed
             || membership.followsRoster && old.presence.answers && !new.presence.answers
