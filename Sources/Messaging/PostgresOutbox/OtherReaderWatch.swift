@@ -15,14 +15,15 @@ struct OtherReaderWatch {
 
     private var signs = 0
     private var lastSign = Instant.zero
-    /// The table's columns in the last exchange. Nil if that exchange has failed.
+    /// The version of the table's schema at the last `OutboxRequest`, which deletes published rows and reads the next
+    /// ones. Nil if that request has failed.
     private var columns: OutboxColumns?
 
     func hasOtherReader(at now: Instant) -> Bool { signs >= OtherReaderWatch.signsNeeded && isRemembered(at: now) }
 
     mutating func note(_ page: OutboxPage, at now: Instant) {
         // Rows that a deletion did not find suggest another reader, except after a migration, which changes their
-        // digests, or after a failed exchange, which may have deleted them already. In both cases `columns` differs.
+        // digests, or after a failed request, which may have deleted them already. In both cases `columns` differs.
         let isTaken = exchange(&columns, with: page.columns) == page.columns && page.hasMissedRows
         guard isTaken || page.hasOtherReader, signs == 0 || now - lastSign >= OtherReaderWatch.spacing else { return }
         signs = isRemembered(at: now) ? signs + 1 : 1

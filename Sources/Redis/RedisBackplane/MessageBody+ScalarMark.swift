@@ -1,8 +1,10 @@
 import JSON
 import Rooms
 
-// Moves a `ScalarMark` between a message's tags and the end of its payload. In Redis, a message without tags of its own
-// has the mark in its payload, because other programs read the message there, and tags would change its format.
+// A `ScalarMark` is a few bytes of whitespace. It says that a payload which is a JSON scalar, such as `123`, arrived in
+// base64, so that `/ws` can present it as text. The mark is normally in the message's tags. In Redis, a message without
+// tags of its own has it at the end of its payload instead, because other programs read the message there, and tags
+// would change its format. These methods move the mark between the two places.
 
 extension MessageBody {
     mutating func moveMarkToPayload() {

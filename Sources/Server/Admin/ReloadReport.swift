@@ -11,8 +11,9 @@ package struct ReloadReport: AdminReport, Equatable, Sendable {
     package var waitingForMajority: [String] = []
     package var waitingForRestart: [String] = []
     package var warnings: [String] = []
-    /// Only for a dry run.
+    /// How many of this node's clients would lose access to a room that they are in. Only for a dry run.
     package var clientsLosingRooms: Int?
+    /// A description of each room prefix that would keep fewer messages. Only for a dry run.
     package var shortenedRetention: [String]?
 
     private enum CodingKeys: String, CodingKey {
@@ -25,5 +26,6 @@ package struct ReloadReport: AdminReport, Equatable, Sendable {
 
     package init(node: String, error: String? = nil) { (self.node, self.error) = (node, error) }
 
+    /// Whether the node has accepted the file, or would in a dry run. Some settings may still be waiting.
     package var isTaken: Bool { error == nil && obstacle == nil }
 }

@@ -35,7 +35,10 @@ package struct RecordsFile {
         return records
     }
 
-    /// - Parameter rows: the result of `changes(since: former)`.
+    /// Notes what has changed from `former` to `records`, for `nextWrite`.
+    ///
+    /// - Parameter rows: the result of `records.changes(since: former)`. That leaves out the revocations, which this
+    ///   method compares itself.
     package mutating func note(
         _ records: ClusterRecords,
         since former: ClusterRecords,
@@ -53,7 +56,7 @@ package struct RecordsFile {
         }
     }
 
-    /// The next write has all records.
+    /// Call it after a write has failed. The next write then has all records.
     package mutating func noteFailure() { base = nil }
 
     package mutating func nextWrite(_ records: ClusterRecords, at level: UInt16) -> (name: String, bytes: [UInt8]) {

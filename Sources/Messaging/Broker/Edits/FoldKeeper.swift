@@ -23,12 +23,14 @@ final class FoldKeeper {
     /// The wait after a round without progress.
     private static let retryDelay = Interval.milliseconds(200)
 
+    /// The commands with bodies of folded messages that are not applied yet. Such a body may have been erased in the
+    /// meantime, so a rewrite of the log for erasures has to take these commands into account.
     var writes = FoldWrites()
     /// Safe as `unowned`: the `RoomOwner` holds this object, and pending reads and jobs keep its replica alive.
     private unowned let owner: RoomOwner
     private let context: ShardContext
     private let evicting = PacedTask(.timers)
-    /// True once this owner has gathered the command that switches the partition to the spill format.
+    /// True once this owner has added to a log entry the command that switches the partition to the spill format.
     private var hasRequestedSpillFormat = false
     private var nextEviction = Instant.zero
     private var replaying = Replaying.idle
@@ -77,17 +79,17 @@ final class FoldKeeper {
         if !writes.isReplaying, context.now >= nextReplay { replay() }
     }
 
-    /// Gathers commands that contain the bodies of folded messages.
+    /// Adds commands with bodies of folded messages to the owner's next log entry, and tracks them in `writes`.
     func write(_ subject: FoldWrites.Subject, bytes: Int, _ add: (inout RoomEntryWriter) -> Void) {
         owner.gather(capacity: bytes, add)
         writes.add(subject, erasures: owner.withState { $0.erasures.count }, entries: owner.unproposedEntries)
     }
 
-    /// Gathers a spill record. A record of `smallRecordBytes` or more closes its log entry, to keep the entry short:
-    /// reading one spilled message means reading its whole entry.
+    /// Adds a spill record to the owner's next log entry. A record of `smallRecordBytes` or more closes that entry, to
+    /// keep it short: reading one spilled message means reading its whole entry.
     ///
-    /// - Parameter subject: nil for a sweep's records. `writes` need not track those, because a rewrite for erasures
-    ///   never begins during a sweep.
+    /// - Parameter subject: nil for a record that a `LogSweep` copies from the oldest part of the log. `writes` need
+    ///   not track those, because a rewrite for erasures never begins during a sweep.
     func write(_ record: SpillRecord, as subject: FoldWrites.Subject?) {
         if let subject {
             write(subject, bytes: record.bodyBytes) { $0.spill(record) }

@@ -79,6 +79,13 @@ struct RollCall {
 
     func contains(_ run: RunID) -> Bool { rows.contains { $0.run == run } }
 
+    /// Whether a run that has left state in the partition has ended. A run on the roll has not. For any other run, the
+    /// answer depends on its node:
+    /// - Not recorded: there is no link to watch, so the run has until the end of the roll call to report.
+    /// - On the roll with another run, or not a peer: the run has ended.
+    /// - Up, but not on the roll: the run has one lease from the start of this ownership to report.
+    /// - Down: the run ends one lease after the node was last heard, or at once if it was never heard.
+    ///
     /// - Parameter home: the node of the run, if the partition has recorded it.
     func hasEnded(_ run: RunID, on home: NodeID?) -> Bool {
         if contains(run) { return false }

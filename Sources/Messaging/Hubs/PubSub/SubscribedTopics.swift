@@ -1,7 +1,8 @@
 import Primitives
 import Rooms
 
-/// The rooms and patterns that have subscribers at a hub, for a reader who follows their changes.
+/// The rooms and patterns that have subscribers at a hub. `SubscriberCensus` polls their changes, and reports them to
+/// the key partitions.
 package struct SubscribedTopics {
     package enum Topic {
         case room(RoomName)

@@ -15,8 +15,8 @@ package enum FoldOrder: UInt8, Sendable {
 /// The result of a folded read, as of one moment. Some bodies may be *spilled*: in the log, and not in memory. To load
 /// them, the caller reads each log entry in `wanted`, and passes it to `consume`.
 package struct FoldedPage: Sendable {
-    /// The lowest offset that a message of the room can have. With the order `.versions`, it is a version instead, and
-    /// every message with that version or a later one is still retained.
+    /// Where the room's folded history begins, whichever part of it this page has. No retained message has a lower
+    /// offset. With the order `.versions`, it is a version instead: one above the highest that retention has removed.
     package let first: UInt64
     private let order: FoldOrder
     private var messages: [FoldedMessage]
@@ -40,7 +40,8 @@ package struct FoldedPage: Sendable {
     /// The offset of the last message, which need not be loaded.
     package var lastOffset: UInt64? { messages.last?.offset }
 
-    /// Leaves out the messages whose bodies are in the log, for a caller that has already searched the log itself.
+    /// Leaves out the messages whose bodies are in the log. `ErasureSearch` uses it after a pass over the whole log, in
+    /// which it has already examined those bodies.
     package mutating func dropSpilled() { messages.removeAll { $0.place != nil } }
 
     /// Only once no entry is wanted.

@@ -99,7 +99,8 @@ final class FollowSource {
     /// A standby may lack writes that the primary has acknowledged.
     func isStandby() throws(FollowFailure) -> Bool { try client.info("vencejo_standby") == "1" }
 
-    /// The keys that have changed before the last reply. Nil if any key may have changed.
+    /// Returns the keys that the node has reported as changed since the last call, or nil if any key may have changed.
+    /// It does not read the socket: it sees only the reports that `client` has read while waiting for a reply.
     func takeChanges() -> [[UInt8]]? {
         var keys: [[UInt8]] = []
         for push in client.takePushes() where push.first?.text == "invalidate" {

@@ -11,7 +11,7 @@ struct ReceivedMessages {
         /// otherwise.
         case passAsEdit
         /// The change gives a message new tags that pass the filter, but the subscriber may lack that message. To get
-        /// the whole message, the subscriber has to read folded messages again from this offset.
+        /// the whole message, the subscriber has to read folded messages again, from the offset of this change.
         case refold
     }
 
@@ -39,7 +39,8 @@ struct ReceivedMessages {
         if offsets.contains(message) { return .pass }
         if change.replacesTags, matches { return .refold }
         guard message <= unknownThrough else { return .skip }
-        // A whole message whose tags were never replaced cannot have passed earlier.
+        // The subscriber may have the message, so a change passes. A folded message only gets here if its tags fail the
+        // filter. It can have passed earlier only under other tags, and its `replacesTags` says whether it had any.
         return !isWhole ? .pass : change.replacesTags ? .passAsEdit : .skip
     }
 
