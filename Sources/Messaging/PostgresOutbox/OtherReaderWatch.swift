@@ -24,8 +24,10 @@ struct OtherReaderWatch {
     mutating func note(_ page: OutboxPage, at now: Instant) {
         // Rows that a deletion did not find suggest another reader, except after a migration, which changes their
         // digests, or after a failed request, which may have deleted them already. In both cases `columns` differs.
-        let isTaken = exchange(&columns, with: page.columns) == page.columns && page.hasMissedRows
-        guard isTaken || page.hasOtherReader, signs == 0 || now - lastSign >= OtherReaderWatch.spacing else { return }
+        let haveRowsVanished = exchange(&columns, with: page.columns) == page.columns && page.hasMissedRows
+        guard haveRowsVanished || page.hasOtherReader, signs == 0 || now - lastSign >= OtherReaderWatch.spacing else {
+            return
+        }
         signs = isRemembered(at: now) ? signs + 1 : 1
         lastSign = now
     }

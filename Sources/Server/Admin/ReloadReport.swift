@@ -27,5 +27,5 @@ package struct ReloadReport: AdminReport, Equatable, Sendable {
     package init(node: String, error: String? = nil) { (self.node, self.error) = (node, error) }
 
     /// Whether the node has accepted the file, or would in a dry run. Some settings may still be waiting.
-    package var isTaken: Bool { error == nil && obstacle == nil }
+    package var isAccepted: Bool { error == nil && obstacle == nil }
 }

@@ -119,7 +119,7 @@ package struct NodeStorage: Sendable {
         if let members, !members.nodes.contains(where: { $0.id == identity.node }) { throw NodeError.left(name) }
         let former = members == nil ? nil : try DirectoryRecord.load(from: store)
         let facts = try DirectoryProbe(setup.own.dataDirectory).facts(stored: former, hasLogHoles: recovery.hasHoles)
-        let verdict = DirectoryVerdict(stored: former, facts: facts, laxLogs: setup.laxLogs)
+        let verdict = DirectoryVerdict(stored: former, facts: facts, unsyncedLogs: setup.unsyncedLogs)
         self.verdict = verdict
         let record = verdict.record
         let listed = setup.configuration.nodes

@@ -26,7 +26,7 @@ extension NodeStart {
     package var joinsIfEmpty: Bool { !mayFound && (!join.isEmpty || configuration.discoveryName != nil) }
 
     /// The logs whose entries may be acknowledged before they are synced.
-    package var laxLogs: LogDoubt {
+    package var unsyncedLogs: LogDoubt {
         configuration.log.sync != .always ? .all : configuration.keys.sync != .always ? .keys : .none
     }
 }

@@ -125,7 +125,7 @@ package final class ClientConnection: ByteStreamHandler {
 
     /// Releases the permit for a namespace, unless one of the client's remaining rooms needs it.
     func releasePermit(inNamespace row: Int32, keeping rooms: ShortList<ClientSession.Membership>) {
-        guard permits.cluster[row] != nil, !rooms.contains(where: { $0.namespace == row && !$0.followsRoster }) else {
+        guard permits.cluster[row] != nil, !rooms.contains(where: { $0.namespace == row && !$0.followsMembers }) else {
             return
         }
         permits.cluster[row] = nil
@@ -136,7 +136,7 @@ package final class ClientConnection: ByteStreamHandler {
         let quota = edge.configuration.clusterQuota
         guard quota != nil || !permits.cluster.isEmpty else { return }
         var renewed = permits.cluster.filter { $0.key == nil }
-        for room in rooms where !room.followsRoster && renewed[room.namespace] == nil {
+        for room in rooms where !room.followsMembers && renewed[room.namespace] == nil {
             renewed[room.namespace] = quota?.permit(ofMemberIn: edge.namespaces.prefix(room.namespace))
         }
         permits.cluster = renewed

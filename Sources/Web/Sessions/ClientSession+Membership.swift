@@ -130,9 +130,9 @@ extension ClientSession {
         }
 
         /// A map subscription to a room's members. The edge serves it, and the broker does not know about it.
-        var followsRoster: Bool { map == .clients || map == .users }
+        var followsMembers: Bool { map == .clients || map == .users }
         /// The room whose permissions and hooks apply.
-        var guardedRoom: RoomName { followsRoster ? RosterMap.room(of: name, map) ?? name : name }
+        var guardedRoom: RoomName { followsMembers ? RosterMap.room(of: name, map) ?? name : name }
 
         /// Whether the client needs the permission to share a cursor. All guests count as one user.
         func sharesCursor(as identity: Identity) -> Bool { !cursor.isEmpty && (sharesCursor || identity.isGuest) }

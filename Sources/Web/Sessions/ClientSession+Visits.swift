@@ -56,7 +56,7 @@ extension ClientSession {
     }
 
     private final func stopFollowing(_ membership: Membership) {
-        guard membership.followsRoster else { return }
+        guard membership.followsMembers else { return }
         edge.rosterMaps[membership.name]?.followers.remove(id)
         edge.presence.discardUnsent(in: membership.name, of: id)
     }

@@ -52,14 +52,14 @@ package struct DirectoryVerdict: Sendable {
 
     /// - Parameters:
     ///   - stored: the directory's record, or nil if it has none.
-    ///   - laxLogs: the logs whose entries may be acknowledged before they are synced.
-    package init(stored: DirectoryRecord?, facts: DirectoryFacts, laxLogs: LogDoubt = .none) {
+    ///   - unsyncedLogs: the logs whose entries may be acknowledged before they are synced.
+    package init(stored: DirectoryRecord?, facts: DirectoryFacts, unsyncedLogs: LogDoubt = .none) {
         record = stored ?? DirectoryRecord(lock: facts.lock, boot: facts.boot)
         evidence = stored.flatMap { DirectoryVerdict.evidence(against: $0, in: facts) }
         hasRebooted = record.boot != facts.boot
         wasClean = record.isClean
         // A reboot without a clean shutdown may have been a power failure, which loses the page cache.
-        if hasRebooted, !wasClean { record.doubt = max(record.doubt, laxLogs) }
+        if hasRebooted, !wasClean { record.doubt = max(record.doubt, unsyncedLogs) }
         if evidence != nil, facts.hasRestoredFile || facts.hasLogHoles || record.isUnconfirmed { record.distrust() }
         record.boot = facts.boot
         record.isClean = false

@@ -108,9 +108,9 @@ final class EntryApplier {
             switch replica.kind {
             case .control: try controlFollower.apply(entry)
             case .rooms(let owner):
-                let before = owner.effects.count + owner.withState { $0.roomVisits }
+                let before = owner.effects.count + owner.withState { $0.roomsTouched }
                 try owner.apply(entry)
-                let steps = owner.effects.count + owner.withState { $0.roomVisits } - before
+                let steps = owner.effects.count + owner.withState { $0.roomsTouched } - before
                 context.hub.budget.spend(steps + WorkBudget.units(bytes: entry.data.count), on: .applying)
             case .keys(let owner):
                 let before = owner.withState { $0.keyspace.version }

@@ -30,7 +30,7 @@ final class LogSweeper {
             sweepBytes: sweepBytes,
             isDiskFull: context.disk == .full
         ) {
-            continueSweep(from: 0)
+            continueSweep(movedBelow: 0)
         }
     }
 
@@ -59,7 +59,7 @@ final class LogSweeper {
         case .wait: break
         case .sweep:
             sweep.force(&owner.state, at: context.now)
-            continueSweep(from: 0)
+            continueSweep(movedBelow: 0)
         case .report(let erasure):
             owner.gather { batch in
                 // The search for copies of erased messages needs the erasure's record. `PartitionFormat.finish` keeps
@@ -74,7 +74,7 @@ final class LogSweeper {
     }
 
     /// Continues the sweep with the next part of the log. The messages below `upTo` have just been moved.
-    func continueSweep(from upTo: LogIndex) {
+    func continueSweep(movedBelow upTo: LogIndex) {
         guard owner.isServing, let end = sweep.end else { return }
         guard owner.state.logFloor >= upTo, owner.state.logFloor <= end,
             let next = LogSweep(owner.state, at: max(owner.state.now, context.wall))

@@ -250,7 +250,7 @@ final class RoomOwner: Owner {
             guard case .published(let relay, let sequence, let room, var outcome, let publication) = effect else {
                 switch effect {
                 case .roomsDeleted: cleaner.roomsWereDeleted()
-                case .moved(let upTo): sweeper.continueSweep(from: upTo)
+                case .moved(let upTo): sweeper.continueSweep(movedBelow: upTo)
                 case .released(let room, let epoch, let publication):
                     context.counters.scheduledPublishes += 1
                     _ = spread(state.unambiguous([publication], in: room)[0], in: room, epoch)

@@ -31,8 +31,8 @@ extension PartitionState {
             }
         }
         folds.noteSpill(at: FoldedRooms.LogStart(index: index, clock: now))
-        // `roomVisits` measures the cost of applying entries, in rooms touched. Four messages count as one room.
-        roomVisits += record.messages.count / 4
+        // `roomsTouched` measures the cost of applying entries, in rooms touched. Four messages count as one room.
+        roomsTouched += record.messages.count / 4
     }
 
     /// Asks for a `FoldReplay` of the retained history that the room's folded messages do not cover, such as the

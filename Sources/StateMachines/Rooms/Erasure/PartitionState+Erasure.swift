@@ -47,7 +47,7 @@ extension PartitionState {
         if scope == .room { clearMessages(of: slot) }
         if folds[slot] != nil { folds.change(slot) { $0.erase(record.offsets) } }
         if rooms[slot].hasTable {
-            roomVisits += (tables.table(in: slot)?.count ?? 0) / 16
+            roomsTouched += (tables.table(in: slot)?.count ?? 0) / 16
             tables.erase(hidden, in: slot)
             keyExpiries.set(slot, to: 0)
         }

@@ -38,7 +38,7 @@ extension PartitionState {
         copy.inheritSeeds(of: state.copy)
         state.copy = copy
         state.applied = applied
-        state.roomVisits = roomVisits
+        state.roomsTouched = roomsTouched
         let localFloor = state.logFloor
         state.erasures.relocate(to: end, floor: localFloor)
         self = state

@@ -73,7 +73,7 @@ package struct PartitionState: Sendable {
     package internal(set) var forgottenBytes = 0
     /// How many times entries have visited a room without reporting an effect. This measures the cost of commands that
     /// are small but touch many rooms.
-    package internal(set) var roomVisits = 0
+    package internal(set) var roomsTouched = 0
 
     struct Rejected: Equatable, Sendable {
         var index: LogIndex
@@ -205,7 +205,7 @@ package struct PartitionState: Sendable {
                     if needsEffects {
                         effects.append(origin.effect(in: rooms[slot].name, outcome, publication))
                     } else {
-                        roomVisits += 1
+                        roomsTouched += 1
                     }
                     ordinal += 1
                     continue
@@ -246,7 +246,7 @@ package struct PartitionState: Sendable {
                 let table = try NamespaceTable(from: &reader, expecting: expectedNamespaces)
                 namespaces = table
                 if table.hasEditableRooms { adopt(PartitionFormat.edit) }
-                roomVisits += rooms.count
+                roomsTouched += rooms.count
                 for slot in rooms.indices where rooms[slot].epoch != 0 {
                     setPolicy(table.policy(for: rooms[slot].name), of: slot)
                     // The next housekeeping removes what the new rules no longer retain.
@@ -548,7 +548,7 @@ package struct PartitionState: Sendable {
 
     /// Removes everything in one room that has expired.
     mutating func expire(_ slot: Int) {
-        roomVisits += 1
+        roomsTouched += 1
         let before = rooms[slot].anchors.first
         let retained = rooms[slot].retainedBytes
         rooms[slot].cursors.releaseHolds(unusedSince: now - min(now, PartitionState.cursorIdle))

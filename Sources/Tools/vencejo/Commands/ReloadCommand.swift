@@ -44,7 +44,7 @@ struct ReloadCommand: AsyncParsableCommand {
         } else {
             for line in reports.flatMap(lines) { Output.line(line) }
         }
-        guard reports.allSatisfy(\.isTaken) else { throw ExitCode.failure }
+        guard reports.allSatisfy(\.isAccepted) else { throw ExitCode.failure }
     }
 
     private func ask(_ node: String, in cluster: ClusterAdmin) async -> ReloadReport {

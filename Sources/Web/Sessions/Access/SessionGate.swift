@@ -193,14 +193,14 @@ struct SessionGate {
 
     /// A subscription token, the subscribe hook or the server API has admitted the client to the room.
     func hasGrant(for room: RoomName) -> Bool {
-        session.memberships.contains { $0.hasToken && $0.name == room && !$0.followsRoster }
+        session.memberships.contains { $0.hasToken && $0.name == room && !$0.followsMembers }
     }
 
     /// Checks a membership again, after the client's permissions have changed.
     func stillAllows(_ membership: ClientSession.Membership) -> Bool {
         if membership.hasToken, !membership.isGrantedByHook { return true }
-        let (room, action) = (membership.guardedRoom, membership.followsRoster ? Action.presence : .read)
-        if membership.followsRoster, hasGrant(for: room) { return true }
+        let (room, action) = (membership.guardedRoom, membership.followsMembers ? Action.presence : .read)
+        if membership.followsMembers, hasGrant(for: room) { return true }
         guard let reason = edge.policy.decide(action, in: room, by: session.identity),
             reason != .hook || !membership.isGrantedByHook
         else { return true }
@@ -211,7 +211,7 @@ struct SessionGate {
     /// Ends the member lists that only the client's former subscription to the room allowed. Its SDK asks for them
     /// again, which succeeds if it is back in the room by then.
     func grantEnded(for room: RoomName) {
-        for list in session.memberships where list.followsRoster && list.guardedRoom == room && !stillAllows(list) {
+        for list in session.memberships where list.followsMembers && list.guardedRoom == room && !stillAllows(list) {
             session.dialect?.expel(from: list.name, .insufficientState)
         }
     }

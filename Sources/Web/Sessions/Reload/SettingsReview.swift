@@ -119,10 +119,10 @@ struct SettingsReview {
     }
 
     private mutating func verdict(on membership: ClientSession.Membership, of session: ClientSession) -> Verdict {
-        // A membership that `followsRoster` subscribes to a live member list. The rules of the room whose members it
+        // A membership that `followsMembers` subscribes to a live member list. The rules of the room whose members it
         // lists apply, so that room is its `guardedRoom`. For other memberships, it is the subscribed room itself.
         let room = membership.guardedRoom
-        let row = membership.followsRoster ? former.row(of: room) : membership.namespace
+        let row = membership.followsMembers ? former.row(of: room) : membership.namespace
         if hasOtherAccess(room, formerRow: row) {
             if membership.sharesCursor(as: session.identity),
                 let reason = namespaces.decide(.shareCursor, in: room, by: session.identity)
@@ -130,8 +130,8 @@ struct SettingsReview {
                 return .expel(.shareCursor, reason)
             }
             // What a token or a hook has granted lasts until it expires.
-            if !membership.hasToken, !(membership.followsRoster && session.gate.hasGrant(for: room)) {
-                let access = verdict(on: membership.followsRoster ? .presence : .read, in: room, by: session.identity)
+            if !membership.hasToken, !(membership.followsMembers && session.gate.hasGrant(for: room)) {
+                let access = verdict(on: membership.followsMembers ? .presence : .read, in: room, by: session.identity)
                 guard case .keep = access else { return access }
             }
         }
@@ -143,7 +143,7 @@ struct SettingsReview {
         // `presence.answers` means that presence queries are enabled, and `announces` that joins and leaves are sent.
         let losesFeature =
             usesDeltas && !new.hasDeltas || membership.map == .keys && old.isKeyed && !new.isKeyed
-            || membership.followsRoster && old.presence.answers && !new.presence.answers
+            || membership.followsMembers && old.presence.answers && !new.presence.answers
             || membership.wantsJoinLeave && old.presence.announces && !new.presence.announces
             || membership.ackWindow != nil && old.settings.redelivery != new.settings.redelivery
         return losesFeature ? .renew : .keep

@@ -105,7 +105,7 @@ import Testing
         let scene = try WorkScene(nodes: 3, partitions: 2, level: UInt16(level)) { $0.housekeeping = .seconds(1) }
         for number in 0..<400 { scene.client.publish("short:\(number)", "x") }
         scene.cluster.settle()
-        let step = scene.largestStep(of: { scene.sum(\.roomVisits) }) { scene.cluster.run(milliseconds: 1800) }
+        let step = scene.largestStep(of: { scene.sum(\.roomsTouched) }) { scene.cluster.run(milliseconds: 1800) }
         #expect(level == 4 ? step < 2 * limit : step == scene.states().map(\.roomCount).max())
         #expect(scene.sum(\.retainedBytes) == 0)
         #expect(Set((1...3).map { scene.states(at: $0).map(\.digest) }).count == 1)

@@ -37,7 +37,9 @@ struct DirectoryVerdictTests {
         Row(events: [.clone, .distrust, .recover, .reboot]),
     ]
 
-    private func verdict(after events: [Event], laxLogs: LogDoubt = .keys, hasRecord: Bool = true) -> DirectoryVerdict {
+    private func verdict(after events: [Event], unsyncedLogs: LogDoubt = .keys, hasRecord: Bool = true)
+        -> DirectoryVerdict
+    {
         var facts = DirectoryFacts(lock: FileBirth(inode: 7, time: 100), boot: [1])
         var record = DirectoryVerdict(stored: nil, facts: facts).record
         for event in events {
@@ -54,7 +56,7 @@ struct DirectoryVerdictTests {
             case .recover: record.adoptAfterRecovery(lock: facts.lock)
             }
         }
-        return DirectoryVerdict(stored: hasRecord ? record : nil, facts: facts, laxLogs: laxLogs)
+        return DirectoryVerdict(stored: hasRecord ? record : nil, facts: facts, unsyncedLogs: unsyncedLogs)
     }
 
     @Test("the stored record and the facts determine the verdict", arguments: rows)
@@ -78,8 +80,8 @@ struct DirectoryVerdictTests {
     }
 
     @Test("a power failure puts only unsynced logs in doubt", arguments: [LogDoubt.none, .keys, .all])
-    func powerFailure(laxLogs: LogDoubt) {
-        #expect(verdict(after: [.reboot], laxLogs: laxLogs).record.doubt == laxLogs)
+    func powerFailure(unsyncedLogs: LogDoubt) {
+        #expect(verdict(after: [.reboot], unsyncedLogs: unsyncedLogs).record.doubt == unsyncedLogs)
     }
 
     @Test("a clone enters in doubt unless it was declared moved and is not distrusted")

@@ -111,7 +111,7 @@ import Tokens
             let parts: [(String, AnyObject?)] = [
                 ("connections", setup.quota), ("users", setup.publishQuota), ("addresses", setup.addressQuota),
             ]
-            let names: [String] = parts.filter { $0.1 != nil }.map(\.0) + ["\(setup.laxLogs)"]
+            let names: [String] = parts.filter { $0.1 != nil }.map(\.0) + ["\(setup.unsyncedLogs)"]
             #expect(names.joined(separator: " ") == expected, "\(text)")
         }
     }
