@@ -14,7 +14,7 @@ import redis
 from harness.processes import TIED, halt, spawn
 from harness.waiting import until_async
 
-# The rules of docs/redis/redis-mode.md and redis-mode-sharding.md.
+# The rules of docs/redis/redis-mode.md.
 ACL = (
     "vencejo on >secret ~chat_system:* &chat_system* &chat_system:* +@pubsub +@stream +@connection +@transaction "
     "+set +mget +pexpire +pttl +scan +wait +role +info +config|get +cluster|slots +cluster|info +cluster|nodes"
