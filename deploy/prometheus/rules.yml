@@ -545,11 +545,15 @@ groups:
 
       - alert: VencejoRequestsRefused
         expr: |-
-          (((sum without (reason) (increase(requests_refused_total{job="vencejo"}[1m])) > 0)
-              or (increase(publishes_refused_total{job="vencejo"}[1m]) > 0))
-            or (increase(api_calls_invalid_total{job="vencejo"}[1m]) > 0))
-          > on (instance) group_left () (increase(messages_received_total{job="vencejo"}[1m])
-            * on (instance) group_left () slo_ratio{job="vencejo", objective="errors"})
+          ((sum without (reason) (increase(requests_refused_total{job="vencejo"}[1m]))
+              > on (instance) group_left () (increase(messages_received_total{job="vencejo"}[1m])
+                * on (instance) group_left () slo_ratio{job="vencejo", objective="errors"}))
+            or (increase(publishes_refused_total{job="vencejo"}[1m])
+              > on (instance) group_left () (increase(messages_received_total{job="vencejo"}[1m])
+                * on (instance) group_left () slo_ratio{job="vencejo", objective="errors"})))
+          or (increase(api_calls_invalid_total{job="vencejo"}[1m])
+            > on (instance) group_left () (increase(messages_received_total{job="vencejo"}[1m])
+              * on (instance) group_left () slo_ratio{job="vencejo", objective="errors"}))
         for: 2m
         labels:
           severity: warning
@@ -562,11 +566,15 @@ groups:
         expr: |-
           ((increase(client_errors_total{job="vencejo"}[1m]) > 5)
             > on (instance) group_left () (increase(messages_received_total{job="vencejo"}[1m]) * 0.05))
-          unless on (instance) (((((((sum without (reason) (increase(requests_refused_total{job="vencejo"}[1m])) > 0)
-                      or (increase(publishes_refused_total{job="vencejo"}[1m]) > 0))
-                    or (increase(api_calls_invalid_total{job="vencejo"}[1m]) > 0))
-                  > on (instance) group_left () (increase(messages_received_total{job="vencejo"}[1m])
-                    * on (instance) group_left () slo_ratio{job="vencejo", objective="errors"}))
+          unless on (instance) ((((((sum without (reason) (increase(requests_refused_total{job="vencejo"}[1m]))
+                      > on (instance) group_left () (increase(messages_received_total{job="vencejo"}[1m])
+                        * on (instance) group_left () slo_ratio{job="vencejo", objective="errors"}))
+                    or (increase(publishes_refused_total{job="vencejo"}[1m])
+                      > on (instance) group_left () (increase(messages_received_total{job="vencejo"}[1m])
+                        * on (instance) group_left () slo_ratio{job="vencejo", objective="errors"})))
+                  or (increase(api_calls_invalid_total{job="vencejo"}[1m])
+                    > on (instance) group_left () (increase(messages_received_total{job="vencejo"}[1m])
+                      * on (instance) group_left () slo_ratio{job="vencejo", objective="errors"})))
                 or (partitions_degraded{job="vencejo"} > 0))
               or (node_failing{job="vencejo"} > 0))
             or ((increase(hook_failures_total{job="vencejo"}[1m]) > 5)

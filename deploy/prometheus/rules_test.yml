@@ -759,6 +759,8 @@ tests:
     interval: 30s
     input_series:
       - series: 'requests_refused_total{job="vencejo", instance="n1:9000", node="n1", reason="publishRole"}'
+        values: 0+1x13 14+1x13
+      - series: 'publishes_refused_total{job="vencejo", instance="n1:9000", node="n1"}'
         values: 0+9x13 126+11x13
       - series: 'messages_received_total{job="vencejo", instance="n1:9000", node="n1"}'
         values: 0+10000x13 140000+10000x13
