@@ -1,7 +1,10 @@
-/// Marks a message whose payload arrived in base64 and is a JSON scalar, such as `123`, so that `/ws`, the plain
-/// WebSocket protocol, can present the payload as text (see `Base64JSON`). The mark is whitespace, which JSON parsers
-/// skip and nodes of every version carry along. It follows the opening brace of the message's tags. In the external
-/// Redis of Redis mode, a message without tags of its own may have the mark at the end of its payload instead.
+/// Marks a message whose payload arrived in base64 and is a JSON scalar, such as `123`. The publisher may have meant
+/// text that only happens to be valid JSON, so `/ws`, the plain WebSocket protocol, sends a marked payload as it sends
+/// other text: as `{"type":"message","content":"123"}` instead of a bare `123` (see `Base64JSON`).
+///
+/// The mark is whitespace, which JSON parsers skip and nodes of every version carry along. It follows the opening brace
+/// of the message's tags. In the external Redis of Redis mode, a message without tags of its own may have the mark at
+/// the end of its payload instead.
 package enum ScalarMark {
     package static let whitespace: [UInt8] = Array("\t \t".utf8)
     /// The tags of a marked message that has none of its own.

@@ -10,8 +10,11 @@ package struct OutboxColumns: Equatable, Sendable {
     /// A hash of the `xmin` of the columns' rows in `pg_attribute`. It changes with each `ALTER COLUMN`, even if a
     /// later one restores the type.
     package var revision: UInt64
-    /// A hash of the type and the revision of `created_at`, which shows whether a migration may have moved the row's
-    /// time. If the row's time is in whole seconds, the hash covers only the type (see `OutboxExchanges.swift`).
+    /// A hash of the type and the revision of `created_at`. If it has changed, a migration may have moved the rows'
+    /// times, so a row may match a published one although their times are a time zone apart.
+    ///
+    /// Unlike the other fields, this one is computed for each row. For a row whose time is in whole seconds, the hash
+    /// covers only the type: such times can be a time zone apart by chance, and even a `GRANT` changes the revision.
     package var createdAtVersion: UInt32 = 0
     /// These two describe the sequence that generates the row IDs: a hash of its options, such as its type, and the
     /// number of its data file (`pg_relation_filenode`). Both are 0 if there is no sequence.
