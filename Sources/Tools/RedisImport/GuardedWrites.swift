@@ -15,7 +15,8 @@ package struct GuardedWrites {
         case unchanged
         /// A server that has no record.
         case unused
-        /// A server that has restarted with keys, and taken no write since. The caller has checked these keys.
+        /// A server that has restarted with keys, and taken no write since. The caller has checked that the server
+        /// holds only keys and values that the export wrote.
         case restarted
         /// A server that has lost all its keys, and taken no write since.
         case emptied
@@ -27,7 +28,7 @@ package struct GuardedWrites {
     /// The prefix of the error that the script returns if somebody else has written to the target.
     package static let conflict = "WRITTEN"
 
-    /// The digests of this batch's writes, for `CopiedKeys`.
+    /// The digests of this batch's writes. `CopiedKeys` collects them, to check the target's keys after a restart.
     package private(set) var changes: [CopiedKeys.Change] = []
     /// The commands as the script reads them: each is its number of words, followed by the words.
     private var arguments: [[UInt8]] = []

@@ -37,6 +37,12 @@ final class CursorRelay {
 
     /// Notes the position of a named consumer. It is sent to the owner a little later, together with others, unless it
     /// is urgent. An urgent update is sent at once and never repeated, so it is lost if there is no owner.
+    ///
+    /// Three kinds of updates are urgent:
+    /// - The start of a new cursor, which `CursorStarts.message` marks as such. The hub verifies that it was stored.
+    /// - A count of failed attempts at a message.
+    /// - An acknowledgement by a consumer with limited attempts, so that no other consumer of the cursor turns the
+    ///   message into a dead letter meanwhile. The hub also sends an ordinary update, in case the urgent one is lost.
     func note(_ update: CursorUpdate, isUrgent: Bool) {
         var update = update
         update.consumer = known(update.consumer)

@@ -10,9 +10,9 @@ import Rooms
 /// is, free of erased messages. It then notes that in each partition's *ledger*, its list of erasures
 /// (`ErasureLedger`).
 ///
-/// Every node has a finisher, but only one works for the whole cluster: the one on the owner of the lowest-numbered
-/// partition with unfinished erasures. The ledgers say what is left to do and each step may be repeated, so another
-/// node simply begins again after a failover.
+/// Every node has a finisher, but in a primary cluster only one of them works: the one on the owner of the
+/// lowest-numbered partition with unfinished erasures. The ledgers say what is left to do and each step may be
+/// repeated, so another node simply begins again after a failover.
 ///
 /// A standby cluster need not search for copies: the primary erases them, and the standby replicates those erasures. It
 /// only has to clean its files. It cannot write to the ledgers, so each of its nodes tracks that progress in `cleaned`.
@@ -115,7 +115,10 @@ package struct ErasureFinisher {
             marks[partition] = ledger?.newest
         }
         var sweep = ErasureSweep(partitions: partitions)
+        // With a nil record, the sweep erases only the copies that belong to the erasures in the ledgers.
         if !isStandby { try await sweep.eraseLetters(with: nil, &client) }
+        // With `&searched`, the call does not finish the erasures. It only notes in the ledger that their copies are
+        // erased, which allows the ledger to drop their records when it is full.
         for (partition, mark) in marks where !isStandby && mark.number != swept[partition] {
             _ = try await client.ask("finish", "&number=\(mark.number)&time=\(mark.time)&searched", of: partition)
         }

@@ -23,6 +23,7 @@ extension GatewayConfiguration {
         self.init(configuration)
         nodeName = setup.own.id
         run = setup.run
+        // The temporary node that `vencejo restore` starts to read a backup must not add lifecycle events to its data.
         if setup.isBackupViewer { lifecycleRoom = nil }
         nodeConnections = setup.usage.connections
         nodeRefusedConnections = setup.usage.refusedConnections

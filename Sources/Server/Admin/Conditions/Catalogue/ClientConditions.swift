@@ -1,8 +1,12 @@
 /// The alert conditions about web clients, backends and their messages.
 ///
 /// In each `Condition`, `for:` and `window:` are in seconds, and `run:` is the command that shows the cause.
-/// `.increase` and `.delta` cover one minute unless they have a `window:` (see `Signal`). Shared signals, such as
-/// `degraded` and `failing`, are defined in `ConditionGroup`.
+/// `events:` lists the kinds of events that may name the cause, which `vencejo status` then shows.
+///
+/// `.increase` and `.delta` cover one minute unless they have a `window:` (see `Signal`). As in PromQL, a comparison
+/// filters series and keeps their values, so `x.above(a).above(b)` means that `x` exceeds both `a` and `b`. `seconds`
+/// and `ratio` return the configured value of an objective in `[slo]`. They are defined in `ConditionGroup`, as are
+/// shared signals such as `degraded` and `failing`.
 enum ClientConditions: ConditionGroup {
     static let all: [Condition] = [
         Condition(
