@@ -27,8 +27,9 @@ struct RowsInProgress {
         return progress
     }
 
-    /// Reopens the steps for which a partition keeps an `OutboxReceipt`, so that they are sent again. The partition
-    /// recognizes each by its receipt, so none takes effect twice.
+    /// Called when the cluster reaches feature level 6. Reopens the finished steps for which a partition keeps an
+    /// `OutboxReceipt`, so that they are sent again and the partition adds the row's `OutboxCreation` to each receipt.
+    /// The partition recognizes a step by its receipt, so none takes effect twice.
     func repeatReceipts() { for entry in entries.values { entry.progress.repeatReceipts() } }
 
     /// Forgets the rows that are gone from the table, given the `page` that was read after deleting `keys`. A deletion

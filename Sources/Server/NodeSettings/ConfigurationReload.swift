@@ -83,7 +83,8 @@ package final class ConfigurationReload: Sendable {
 
     /// Returns the warning for the operator.
     ///
-    /// - Parameter obstacle: why the file's namespaces, webhooks and other application settings were not applied.
+    /// - Parameter obstacle: why the reload could not apply the *application's settings*: namespaces, webhooks and the
+    ///   others that `RunningConfiguration` takes all together or not at all.
     private static func explain(_ obstacle: String) -> String {
         "the application's settings need a restart: \(obstacle)"
     }

@@ -6,8 +6,8 @@ import Raft
 /// shards that they may serve clients. It runs on shard 0. Above all, the node needs the cluster's *records*: its Redis
 /// users and token revocations (`ClusterRecords`).
 ///
-/// The shards are told only at ticks. By then, the records that earlier turns applied have been passed to the client
-/// edges, so a shard learns of a revocation before it may serve its clients again.
+/// A shard must learn of a revocation before it serves its clients again. The shards are therefore told only at a tick,
+/// when the client edges have already been sent the records that were applied in earlier turns.
 final class ControlCatchUp {
     /// One round of asking all nodes which revision of the records they have. The newest revision among a majority's
     /// answers includes every change that `RecordConfirmations` has confirmed.

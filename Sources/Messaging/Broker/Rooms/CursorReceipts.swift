@@ -7,8 +7,8 @@ struct CursorReceipts {
     private struct Row {
         let node: NodeID
         let token: UInt64
-        /// How many of the log entries that the owner had collected when the request arrived are not yet proposed to
-        /// Raft.
+        /// The number of log entries that the owner has yet to propose to Raft. Counts only those that it had collected
+        /// before the request arrived.
         var unproposed: Int
         /// The entry that must be applied before the answer. Final once `unproposed` is 0.
         var index: LogIndex

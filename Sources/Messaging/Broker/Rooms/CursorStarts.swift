@@ -20,8 +20,8 @@ struct CursorStarts {
 
     /// The cursors that will be created by commands which are not applied yet.
     private var creating: Set<Cursor> = []
-    /// The cursors of `creating` whose entries are not proposed yet, each with the value that the counter `proposals`
-    /// will have once its entry is.
+    /// The cursors of `creating` whose entries are not proposed yet. A cursor's entry has been proposed once the
+    /// counter `proposals` reaches the number stored with the cursor.
     private var unproposed: Deque<(cursor: Cursor, proposals: Int)> = []
     /// The other cursors of `creating`, each with the log index of its entry.
     private var proposed: Deque<(cursor: Cursor, index: LogIndex)> = []

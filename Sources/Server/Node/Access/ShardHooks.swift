@@ -7,8 +7,8 @@ import HTTPClient
 import NodeSettings
 import Sessions
 
-/// The HTTP clients through which one shard's `ClientEdge` calls the application's hooks. Each client is a *backend*.
-/// Made on any thread, and then used on the shard's loop only.
+/// The HTTP clients through which one shard's `ClientEdge` calls the application's hooks. In this type, *backend* means
+/// such a client. Made on any thread, and then used on the shard's loop only.
 struct ShardHooks: @unchecked Sendable {
     /// The settings that shape every hook's requests. If a reload changes them, all backends are created anew.
     private struct Form: Equatable {

@@ -66,8 +66,9 @@ package final class PusherOccupancy {
 
     package func configure(_ settings: inout RoomForwarder.Settings) {
         settings.rewrite = annotate
-        // A former owner forwards until its next tick, and could acknowledge the message to which its successor
-        // attaches the events of a prefix change. `table()` is nil on a former owner, so its forwarder stops at once.
+        // A new owner attaches the events of a prefix change to one message. If the former owner went on forwarding
+        // until its next tick, it could acknowledge that message without sending those events. `table()` is nil on a
+        // former owner, so this check stops its forwarder at once.
         settings.mayTake = { [table] offset in table()?.lastOffset ?? 0 >= offset }
     }
 
