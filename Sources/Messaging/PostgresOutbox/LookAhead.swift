@@ -5,8 +5,8 @@ import Primitives
 /// fill every page and stop all other rooms.
 ///
 /// Once rows have been held back for a second, a *pass* begins: a series of reads, each of which skips the rows that
-/// the earlier ones have held back. Until the pass ends, a held row also holds back the later rows for its room, which
-/// keeps them in order. After the pass, the reader returns to the first rows for another second.
+/// the earlier ones have held back. Until the pass ends, later rows for the same rooms are held back too, which keeps
+/// each room's rows in order. After the pass, the reader returns to the first rows for another second.
 struct LookAhead {
     private struct Pass {
         let due: Instant
@@ -35,7 +35,8 @@ struct LookAhead {
     /// The batch whose held rooms the next one inherits. Nil outside a pass.
     var lastBatch: OutboxBatch? { pass?.lastBatch }
 
-    /// Takes a batch that has held rows back. Returns true if the next read skips them; otherwise, call `endPass`.
+    /// Schedules, begins or continues a pass, after a batch in which rows were held back. Returns true if the next read
+    /// should skip those rows. If it returns false, call `endPass`.
     ///
     /// - Parameter maySkip: whether the table may have more rows after this batch, and they may overtake the held ones.
     mutating func advance(past batch: OutboxBatch, maySkip: Bool, at now: Instant) -> Bool {

@@ -1,7 +1,7 @@
 /// The admin port's answer to `POST /revoke`, which revokes a user's tokens or undoes a revocation.
 package struct RevocationReport: AdminReport, Sendable, Equatable {
     package var state: String? = "done"
-    /// The names of the members that have not confirmed the change. Nil instead of an empty list.
+    /// The names of the members that have not confirmed the change. Nil if there are none.
     package var unreached: [String]?
     /// True if the other members could not be asked, because the feature level is below 6. Nil if the node that answers
     /// is too old to have this field, which also means unconfirmed.

@@ -13,7 +13,8 @@ package final class ConsumerWatch: Sendable {
         package var count = 0
         /// The stalled consumers with the most waiting messages, at most `listed` of them.
         package var worst: [StalledConsumer] = []
-        /// By index in `worst`: the failed attempts at the consumer's next message, if there was more than one.
+        /// The failed attempts of each consumer that has failed more than once at its next message. The key is the
+        /// consumer's index in `worst`.
         var failures: [Int: FailedAttempts] = [:]
     }
 

@@ -39,6 +39,10 @@ package struct HashTemplates: Sendable {
 extension RDBReader {
     /// Reads a hash that includes its own template, as in the payload of `DUMP`. Returns its fields and values, which
     /// alternate, or nil if it is damaged or `type` is another RDB type.
+    ///
+    /// The hash starts with a number, `form`, that says how the field names are stored: 0 for a listpack, and 1 for a
+    /// count followed by strings. The values follow, as strings or as a listpack, depending on `type`. As in a
+    /// `packedHash`, that listpack starts with a template's ID, which is not needed here.
     package mutating func templateHash(_ type: UInt8) -> [[UInt8]]? {
         let isPacked = type == RDBType.templateHashListpack.rawValue
         guard isPacked || type == RDBType.templateHash.rawValue, let form = number(), form <= 1,

@@ -2,8 +2,9 @@ import Glibc
 import RESP
 import RedisImport
 
-/// The main loop of `vencejo export --follow`. It copies each key that changes in the
-/// *source*, a Vencejo cluster, to the *target*, a Redis or Valkey server.
+/// The main loop of `vencejo export --follow`. It copies each key that changes in the *source*, a Vencejo cluster, to
+/// the *target*, a Redis or Valkey server. Applications that have moved to Vencejo can then *go back*: switch to the
+/// target, and find their current data there.
 ///
 /// A *pass* finds the changes that the source has not reported: it copies every key of the source, and then removes the
 /// keys that only the target has. A pass runs at the start, after every interruption, and whenever the export loses
@@ -52,8 +53,8 @@ final class FollowRun {
         target = try FollowTarget(endpoint, replaces: replaces)
     }
 
-    /// Copies until the user asks to stop, and then until the source and the target are equal, the user asks again, or
-    /// 10 seconds have passed. Returns whether the two were equal at the end.
+    /// Copies until the user asks to stop. Copying then goes on for up to 10 seconds, so that the target can catch up,
+    /// unless the user asks again. Returns whether the source and the target were equal at the end.
     func run() throws(FollowFailure) -> Bool {
         try beginPass()
         var stoppedAt: Double?
