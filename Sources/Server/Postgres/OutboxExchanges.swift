@@ -7,8 +7,9 @@ import Rooms
 /// Runs the SQL for one reader of a PostgreSQL outbox table. Each *exchange* with the database takes an
 /// `OutboxRequest`, deletes the rows that the reader is done with, and returns the next rows as an `OutboxPage`.
 package struct OutboxExchanges {
-    /// How long exchanges isolate rows after one row may have caused trouble. A row that is locked or cannot be
-    /// converted then does not fail the whole exchange, but exchanges take longer (`OutboxSQL.Options.isolatesRows`).
+    /// For how long exchanges *isolate* rows after a single row may have caused trouble. They then convert rows one by
+    /// one, and delete them one by one if some are locked (`OutboxSQL.Options.isolatesRows`). That is slower, but a row
+    /// that is locked or cannot be converted no longer fails the whole exchange.
     private static let isolation = Interval.seconds(60)
     /// How often an exchange also searches `pg_stat_activity` for another reader of the table.
     private static let searchInterval = Interval.seconds(5)
@@ -98,9 +99,12 @@ package struct OutboxExchanges {
         let ofRevision = UInt32(truncatingIfNeeded: OutboxSQL.hash(versions.joined(separator: ",")))
         page.columns = columns
         for index in page.rows.indices {
-            // A change of `createdAtVersion` signals a migration, after which a row may match a published one although
-            // their times are a time zone apart. Times in whole seconds can be that far apart by chance, so their
-            // version covers only the column's type, and not its revision, which even a GRANT changes.
+            // A row that is read again must not be published twice, so partitions compare it with the rows that they
+            // have published (`OutboxCreation.isSameRow`). A migration can shift `created_at` by a time zone, so that
+            // comparison tolerates such a shift if `createdAtVersion` has changed. But if times are in whole seconds,
+            // two different rows can be a time zone apart by chance, and the second would be dropped as a repeat. For
+            // such times, the version therefore covers only the column's type, and not its revision, which even a GRANT
+            // changes.
             let isWhole = page.rows[index].creation?.microseconds.isMultiple(of: 1_000_000) == true
             columns.createdAtVersion = isWhole ? ofType : ofRevision
             page.rows[index].creation?.columns = columns

@@ -32,9 +32,13 @@ final class RoomCleaner {
 
     func expireIfDue() { if needsExpiry { expiring.request(for: owner, step: expire) } }
 
-    /// Whether to propose an expiry, which also looks for relays that have gone silent. Something must be due, so that
-    /// an idle partition writes no needless entries. An expiry begins at most once per `BrokerSettings.housekeeping`,
-    /// or once per Raft tick in a partition near its limit of rooms.
+    /// Whether to propose an expiry. Something must be due, so that an idle partition writes no needless entries. An
+    /// expiry begins at most once per `BrokerSettings.housekeeping`, or once per Raft tick in a partition near its
+    /// limit of rooms.
+    ///
+    /// Besides messages, an expiry removes the records with which the partition detects a relay's repeated commands,
+    /// once that relay has long been silent (`RelayStreams.expire`). A due check of the relays is therefore reason
+    /// enough for an expiry.
     private var needsExpiry: Bool {
         let since = now - owner.lastHousekeeping
         if since >= context.settings.housekeeping {

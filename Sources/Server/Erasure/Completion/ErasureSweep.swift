@@ -53,13 +53,18 @@ package struct ErasureSweep {
         return found.count
     }
 
-    /// Erases the copies of the messages that `record` covers, and of those that any erasure in the ledgers covers.
+    /// Erases the copies of erased messages, for all erasures in the ledgers and for `record`.
+    ///
+    /// - Parameter record: the erasure that the caller has just requested. The ledgers may lack it, as they do in a dry
+    ///   run. Nil if the caller only completes earlier erasures.
     package mutating func eraseLetters(with record: ErasureRecord?, _ client: inout ErasureClient) async throws {
         var rewritten: Set<Int> = []
-        // The search cannot find expired dead letters, so each partition with copies also needs a rewrite. The request
-        // for it leaves a *mark* in the ledger (`ErasedLetters.mark`), which shows that the rewrite was requested for
-        // all erasures so far. Erasing dead letters adds erasures, which would outdate the marks. So if the first round
-        // erases anything, a second round reads the ledgers again before the marks are written.
+        // The search cannot find expired dead letters, whose bytes may still be in the log, so each partition with
+        // copies also needs a rewrite. Requesting the rewrite leaves a *mark* in the partition's ledger
+        // (`ErasedLetters.mark`), by which later sweeps see that the rewrite need not be requested again.
+        //
+        // A mark is valid only until the next erasure, and erasing dead letters is itself an erasure. So if the first
+        // round erases anything, a second round reads the ledgers again before the marks are written.
         for isLast in [isDryRun, true] {
             let ledgers = try await client.ledgers(partitions: partitions)
             let erased = ErasedLetters(ledgers, subject: record, found: previewed)

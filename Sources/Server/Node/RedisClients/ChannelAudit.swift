@@ -13,7 +13,8 @@ import Rooms
 final class ChannelAudit: Sendable {
     private let trail: AuditTrail
     private let names: ChannelNames
-    /// `index` finds a room's namespace, as a row of `isAudited`. Nil while no namespace is audited.
+    /// `isAudited` has a flag for each namespace, and `index` maps a room's name to the position of its namespace's
+    /// flag. Nil while no namespace is audited.
     private let namespaces = RankedLock<(index: PrefixIndex, isAudited: [Bool])?>(.registry, nil)
 
     /// Returns nil if there is no audit log or `admin.audit_rooms` is off. Otherwise the audit exists even while no

@@ -16,7 +16,7 @@ package enum ConditionCatalogue {
     package static let restartLoop = 3
     /// The share of their memory limit at which Redis keys get a warning.
     package static let keysNearLimit = 0.8
-    /// The command that lists the busiest rooms. While a condition that recommends it holds, `BusyRoomWatch` finds the
-    /// busiest room.
+    /// The command that lists the busiest rooms. If an active condition recommends this command, `BusyRoomWatch`
+    /// measures which room is the busiest.
     package static let busyRoomsCommand = "vencejo rooms --sort rate"
 }
