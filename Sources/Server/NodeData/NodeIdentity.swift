@@ -64,7 +64,8 @@ enum Incarnation {
 }
 
 /// The nodes that formed the cluster, by name. Written once, when all of them have met, and never changed, because the
-/// control group's log begins with them. Afterwards, a known name with another identity is refused.
+/// control group's log begins with them. A node that later has one of these names but another identity is a different
+/// node, and must join the cluster to replace the former member.
 package struct Formation: Sendable, Equatable {
     package let members: [String: NodeID]
     /// The members' names, in the order of cluster.toml. The first five are the control group's initial voters.

@@ -14,8 +14,8 @@ package struct CopiedKeys {
         fileprivate let value: CopiedValue?
     }
 
-    /// The most changes that `history` keeps. A target that has crashed loads an older snapshot, and can only be
-    /// checked if that snapshot lacks no more changes than this. Otherwise the export stops.
+    /// The most changes that `history` keeps. A target that has crashed loads an older snapshot. If that snapshot is
+    /// more changes behind than this, the export cannot check the target, and stops.
     private static let historyMax = 1_000_000
 
     /// By `Change.name`.

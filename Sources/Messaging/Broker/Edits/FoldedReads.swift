@@ -5,8 +5,9 @@ import Primitives
 import Rooms
 
 /// Answers the *folded reads* that an owner receives, which return messages with their changes applied. A read may wait
-/// for two things: for `FoldKeeper` to *fold* the room's history, that is, to replay it and apply its changes; and, if
-/// some bodies are only in the log (*spilled*), until fewer than `loadsMax` log reads are running.
+/// for two reasons:
+/// - `FoldKeeper` has yet to *fold* the room's history, that is, to replay it and apply its changes.
+/// - The read needs bodies that are only in the log (*spilled*), and `loadsMax` log reads are already running.
 final class FoldedReads {
     private struct Waiting {
         let request: FetchRequest
@@ -94,6 +95,8 @@ final class FoldedReads {
         let wanted = page.wanted
         guard let first = wanted.first else {
             var reply = reply
+            // A message from before the room was editable may look like a change. `unambiguous` marks it as a folded
+            // message, so that no reader applies it to another one.
             reply.publications = owner.withState { $0.unambiguous(page.publications, in: reply.room) }
             return context.send(.fetched(reply), to: waiting.node)
         }

@@ -38,6 +38,7 @@ final class CursorKeeper {
         // because a later one could move the cursor past unacknowledged messages.
         let start = CursorStarts.start(in: message)
         if let start, hasCursor(for: start) || starts.isCreating(start) { return }
+        // A relay marks a start by sending the same update twice, with nothing else. One copy goes into the log.
         let updates = start.map { [$0] } ?? message
         let new = updates.filter { !hasCursor(for: $0) }
         failures.note(updates, at: context.now)
@@ -93,7 +94,8 @@ final class CursorKeeper {
             reply.cursor = max(cursor, recent.position.offset)
             reply.failures = max(reply.failures, recent.details.failures)
         }
-        // A cursor that belongs to no user is assigned to the first user who subscribes with it.
+        // Each cursor belongs to a user, unless it was stored in an older format that had no users. Such a cursor is
+        // assigned to the first user who subscribes with it.
         if let claim = owner.state.claim(of: consumer, in: reply.room) { owner.gather { $0.cursors([claim]) } }
     }
 }

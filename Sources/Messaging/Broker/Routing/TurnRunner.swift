@@ -46,6 +46,8 @@ final class TurnRunner {
                 break
             }
             if context.agenda.deliverMessages(to: router) { continue }
+            // The broker itself sends requests through the hub, for example to publish a script's messages or to read
+            // mirrored keys. `ownPublishes` and `ownKeyReplies` hold the answers to those requests.
             if !hub.ownPublishes.isEmpty {
                 let answers = hub.ownPublishes
                 hub.ownPublishes = []

@@ -3,8 +3,9 @@ import Primitives
 
 /// Pings a session's client, and closes the session if the client does not answer or stays idle.
 ///
-/// A `Heartbeat` is a ping interval and a timeout. The node has one, and each namespace may have its own. Of the node's
-/// and those of its rooms' namespaces, a session uses the *tightest*: the one that detects a dead connection soonest.
+/// A `Heartbeat` is a ping interval and a timeout. The node has one, and each namespace may have its own. A session
+/// chooses among the node's heartbeat and the heartbeats of its rooms' namespaces. It uses the *tightest*: the one that
+/// detects a dead connection soonest.
 ///
 /// The state is stored in the session, as `Pings` and `Choice`, whose fields only this type can read. They are two
 /// values so that the session's fields need no padding.
