@@ -58,6 +58,8 @@ def start(starter):
     starter.callback(cluster.terminate)
     browser = Browser(starter)
     for port in 8000, 8010, 8020:
+        # A new cluster that is not ready yet may be below the feature level of edits.
+        starter.await_url(f"http://localhost:{port + 1000}/health/ready", cluster)
         starter.await_url(f"http://localhost:{port}/streams/demo:lobby", cluster)
     return cluster, browser, *(f"http://{starter.host}:{port}/" for port in (8000, 8020))
 

@@ -10,6 +10,7 @@ import tempfile
 from collections.abc import Iterator
 from contextlib import chdir, contextmanager
 from pathlib import Path
+from urllib.request import urlopen
 
 import redis
 
@@ -58,7 +59,8 @@ def connect(database: int = 0) -> redis.Redis:
 @contextmanager
 def node() -> Iterator[redis.Redis]:
     with running([VENCEJO, "serve", "--node", "n1"], "log"):
-        until(lambda: connect().dbsize() >= 0, Path("log").read_text, ignoring=[redis.RedisError])
+        # A new cluster answers commands before it has reached the feature level of backups.
+        until(lambda: urlopen(f"http://127.0.0.1:{ADMIN}/health/ready"), Path("log").read_text, ignoring=[OSError])
         yield connect()
 
 

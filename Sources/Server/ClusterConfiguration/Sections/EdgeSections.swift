@@ -567,7 +567,7 @@ extension ClusterConfiguration.Auth {
         .secret(
             "hook_key",
             \.hookKey,
-            "Sent as `X-API-Key` to the RPC backend and to hooks, to identify the nodes. Empty: `api_key`."
+            "Sent as `X-API-Key` to RPC and hooks, except the connect hook. Empty: `api_key`."
         ).reloading,
         .secret(
             "webhook_secret",

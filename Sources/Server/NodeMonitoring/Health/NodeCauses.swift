@@ -206,7 +206,8 @@ package struct NodeCauses {
         }
         if let flushError {
             let text =
-                "\(node) \(NodeStorage.flushWarning(for: flushError)). Its memory grows until that path is writable and has space"
+                "\(node) \(NodeStorage.flushWarning(for: flushError)). "
+                + "Its memory grows until that path is writable and has space"
             causes.append(Cause(.warning, text, see: "FlushFailing"))
         }
         return causes
