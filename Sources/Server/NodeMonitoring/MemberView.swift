@@ -9,6 +9,6 @@ package protocol MemberView: Sendable {
 
     /// Returns the node's name, or its identity if it is not a known member.
     func name(of node: NodeID) -> String
-    /// Whether the node's latest gossip says that it is draining, or leaving in order to exit.
+    /// Whether the node's latest gossip says that it is draining, or that it has left the gossip to shut down.
     func isDraining(_ node: NodeID) -> Bool
 }

@@ -41,8 +41,9 @@ struct FoldWrites {
 
     var isEvicting: Bool { !evictions.isEmpty }
     var isReplaying: Bool { replays > 0 }
-    /// The number of erasures that precede all writes in flight. A rewrite of the log may serve only these erasures.
-    /// Nil if nothing is in flight.
+    /// The partition's number of erasures when the oldest write in flight was added. Nil if nothing is in flight. A
+    /// rewrite of the log may count only these erasures as done, because a write in flight could put the text of a
+    /// later erasure back into the log.
     var lowestErasureCount: UInt64? { writes.first?.erasures }
 
     func isEvicting(_ version: UInt64, of room: RoomName) -> Bool { version <= evictions[room] ?? 0 }

@@ -6,7 +6,8 @@ package struct RecordSpread: Equatable, Sendable {
     /// The names of the members that may not have applied the change.
     package var unreached: [String]
     /// Whether all members outside `unreached` are known to have the change. Below feature level 6, members cannot be
-    /// asked, so `unreached` lists only those that are down or suspected, and this is false if any other peer is up.
+    /// asked, so `unreached` lists only those that are down or suspected. The change is then confirmed only if
+    /// `unreached` lists every peer.
     package var isConfirmed: Bool
 }
 

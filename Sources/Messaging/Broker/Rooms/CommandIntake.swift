@@ -53,6 +53,8 @@ final class CommandIntake {
     /// Adds a relay's commands to the owner's next entries, or queues those that have to wait.
     func take(_ message: PublishStream) {
         var message = message
+        // A PostgreSQL outbox may resend a row that was already published, and whose message has been erased since.
+        // Strip the content from such repeats, so that the erased message does not return to the log.
         owner.withState { state in
             guard state.erasures.count > 0, state.outboxReceiptCount > 0 else { return }
             for row in message.commands.indices {
@@ -78,7 +80,8 @@ final class CommandIntake {
         }
     }
 
-    /// Calls `action` now, and again for each relay once the commands that it has waiting now are gathered.
+    /// Calls `action` at once, and once more for each relay that has waiting commands, as soon as the last of those
+    /// commands is gathered.
     func afterWaitingCommands(_ action: @escaping () -> Void) {
         action()
         for row in queues.indices { queues[row][queues[row].count - 1].whenGathered = action }

@@ -26,9 +26,9 @@ struct Departure {
 
     mutating func noteBusy(at time: Instant) { lastBusy = max(lastBusy, time) }
 
-    /// Whether the client has been silent for a quarter of the time left until the deadline. That is at most a second,
-    /// which outlasts most of a worker's jobs. The required silence shrinks as the deadline nears, so that a busy
-    /// client is disconnected in one of its longest pauses.
+    /// Whether the client has been silent for a quarter of the time left until the deadline. The required silence
+    /// starts at up to a second, which is longer than a worker needs for most jobs. It shrinks as the deadline nears,
+    /// so that a busy client is disconnected in one of its longest pauses.
     func isSilent(at now: Instant) -> Bool { (now - lastBusy) * 4 >= max(now, deadline) - now }
 
     /// Whether the caller should unblock the blocked command that `ticket` identifies. True only the first time for

@@ -5,12 +5,14 @@ import Primitives
 /// it may have missed, so that a revoked client neither publishes nor receives meanwhile.
 package struct RevocationHold: Sendable {
     /// A longer gap between two turns counts as a pause of the process. This limit is below the 3 s for which the
-    /// command `vencejo revoke` waits for a node to confirm.
+    /// command `vencejo revoke` waits for a node to confirm, so any pause that makes a node miss that wait starts a
+    /// hold.
     private static let pause = Interval.seconds(1)
     /// A hold ends after this time, even if the read of the revocations has not ended.
     private static let timeout = Interval.seconds(3)
-    /// The link counts as stalled if the last finished read of the revocations began longer ago than this. This limit
-    /// is below the 3 s for which `vencejo revoke` waits, and above twice the 1 s between a node's reads.
+    /// The link counts as stalled if the last finished read of the revocations began longer ago than this. Like
+    /// `pause`, this limit is below the 3 s for which `vencejo revoke` waits. It is above twice the 1 s between a
+    /// node's reads, so that one late read does not start a hold.
     private static let stall = Interval.milliseconds(2500)
 
     /// The deadline for the shard's next turn. A turn that comes later means that the process was paused.
@@ -22,7 +24,8 @@ package struct RevocationHold: Sendable {
     package init(at now: Instant) { tickDeadline = now + RevocationHold.pause }
 
     package var isHolding: Bool { heldSince != nil }
-    /// See `Hub.defersInputAfter`.
+    /// The time after which the edges leave their clients' input unread (`Hub.defersInputAfter`). During a hold, that
+    /// time has passed. Otherwise it is `tickDeadline`, so that input is deferred even before `noteTurn` sees a pause.
     package var defersInputAfter: Instant { isHolding ? .zero : tickDeadline }
 
     /// Call at every turn of the shard. Ends a hold that has timed out. Returns true if the process was paused since

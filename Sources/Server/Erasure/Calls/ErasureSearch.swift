@@ -165,8 +165,8 @@ struct ErasureSearch: Sendable {
 
     /// Returns the next publications at `place`, and advances `place` past them. Returns nil if the log cannot be read.
     ///
-    /// - Parameter followsPass: a pass has already examined the log, so leave out folded messages whose bodies are
-    ///   there.
+    /// - Parameter followsPass: a pass has already examined the log, so leave out the folded messages whose bodies are
+    ///   in the log rather than in memory.
     private func read(_ place: inout Place, in state: inout PartitionState, followsPass: Bool) async -> [Publication]? {
         let room = place.room
         let limit = 1024

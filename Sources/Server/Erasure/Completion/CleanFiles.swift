@@ -3,8 +3,9 @@ import Primitives
 
 /// Waits until everything that was erased before `since` has left the files of a cluster's members. Also asks the
 /// members to purge two kinds of log that they do not purge by themselves (see `KeyPurgeWatch`): the logs of key
-/// partitions, whose commands may have published an erased message, and *former logs*, which date from before a
-/// replica's state was replaced.
+/// partitions, whose commands may have published an erased message, and *former logs*. A former log is what a replica
+/// logged before it loaded a snapshot from the other region, or before a promotion gave it new epochs
+/// (`CopyState.resetAt`). That log may hold messages that the current state does not know.
 package struct CleanFiles {
     /// The number of room partitions.
     private let partitions: Int
