@@ -2,9 +2,9 @@ import Hubs
 import Primitives
 import Rooms
 
-/// Holds back a shard's messages for its clients, and their input, after the node has been away: paused, cut off or
-/// down. A user may have been locked out meanwhile, and must neither write nor get what was published after the
-/// lockout.
+/// Holds back both the deliveries to a shard's clients and the input from those clients after the node has been away:
+/// paused, cut off or down. A user may have been locked out meanwhile, and must neither write nor get what was
+/// published after the lockout.
 ///
 /// The hold ends when `ControlCatchUp` finds that the node has the cluster's newest *records*: its Redis users and
 /// revocations. A node that cannot get them within `catchUpTimeout` goes on with those that it has, as it does without
@@ -17,7 +17,8 @@ final class AbsenceHold {
     private unowned(unsafe) let context: ShardContext
     /// The deadline for the shard's next tick. If the clock passes it, the process was paused.
     private var tickDeadline: Instant
-    /// After this time, the node counts as away. Ticks move it on while the node hears a majority and holds nothing.
+    /// After this time, the node counts as away. Each tick extends this deadline, provided that the node hears a
+    /// majority and no hold is in progress.
     private var inTouchUntil = Instant.zero
     /// A restarted member defers its clients' input until this time, so that its first links can come up and begin a
     /// hold. Zero for other nodes.
@@ -93,7 +94,7 @@ final class AbsenceHold {
         context.post(.wasAway, to: 0)
     }
 
-    /// Tells the hub from when on clients' input must wait: at once during a hold or before a restarted member's links
+    /// Tells the hub when to start deferring clients' input: at once during a hold or before a restarted member's links
     /// are up, and otherwise after `tickDeadline`, unless the node is the only member.
     private func updateHub() {
         let defersInput = isHolding || inTouchUntil == .zero && context.now < linksDueAt

@@ -43,8 +43,8 @@ package struct DeadLetterRooms: Sendable {
     func letter(_ publication: Publication, in room: RoomName) -> ErasureAnswer.Letter? {
         let recognized = letterByContent(publication, in: room)
         guard let origin = MessageBody.origin(of: publication.body), origin.isOfCopy else { return recognized }
-        // The origin may be incomplete: if the publication copies an older copy that had no origin, only the content
-        // names the original message. So add the origin to `recognized` instead of replacing it.
+        // The origin may be incomplete: if the publication was made from an older copy without an origin, only the
+        // content names the original message. So add the origin to `recognized` instead of replacing it.
         var letter =
             recognized
             ?? ErasureAnswer.Letter(offset: publication.messageOffset, timestamp: publication.timestamp, outline: "{}")

@@ -26,8 +26,8 @@ final class NodeOutboxes: Sendable {
         node.setup.live.follow { [self] running, _ in { self.adopt(running.postgresOutboxes) } }
     }
 
-    /// Starts, stops and replaces outboxes so that they match `sections`. A replacement may send a row again, but the
-    /// partitions of stored rooms recognize the row and do not publish it twice.
+    /// Starts, stops and replaces outboxes so that they match `sections`. A new outbox may resend a row that its
+    /// predecessor has sent, but the partitions of stored rooms recognize the row and do not publish it twice.
     private func adopt(_ sections: [PostgresOutboxSection]) {
         let map = shards.runtimes[0].broker.settings.hub.map
         running.withLock { running in

@@ -26,6 +26,7 @@ extension PartitionState {
             folds.change(slot) { $0.restore(record.messages, of: unfolded, upTo: end, in: index) }
             expire(slot)
         case .part(let bytes, let position, let known):
+            // One piece of a body that is too large for a record. The next `replay` record uses the joined pieces.
             if !erasures.mayConcern(record.room, after: known) {
                 folds.change(slot) { $0.receive(bytes, at: position) }
             }

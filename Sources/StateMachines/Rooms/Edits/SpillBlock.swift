@@ -1,9 +1,9 @@
 import Primitives
 
-/// What a replica keeps in memory of a group of *spilled* messages, whose bodies are only in the log (`SpillRecord`):
-/// about ten bytes of metadata each. The messages are of one room, have their bodies in one log entry, and are
-/// neighbours in the order of their versions. A message's version is the offset of its latest change, or its own offset
-/// if it was never changed.
+/// The in-memory metadata of a group of *spilled* messages, about ten bytes for each. Their bodies are only in the log
+/// (`SpillRecord`). The messages belong to one room, have their bodies in one log entry, and are neighbours in the
+/// order of their versions. A message's version is the offset of its latest change, or its own offset if it was never
+/// changed.
 struct SpillBlock: Sendable {
     /// The log entry with the bodies, and the version and the time of the message that was first when the block was
     /// made. `packed` stores versions and times as differences from these.

@@ -9,9 +9,11 @@ import Primitives
 package struct MessageOrigin: Equatable, Sendable {
     /// A message whose content a copy contains.
     package struct Source: Equatable, Sendable {
-        /// The `position` of content that was meant for `room`, but is not stored there.
+        /// The `position` of content that was meant for `room`, but is not stored there, such as an outbox row or a
+        /// Pusher client event that the room refused.
         package static let notStored = Position(epoch: 0, offset: 0)
-        /// The `position` of content that may have been stored at any offset of `room`.
+        /// The `position` of content that may be stored in `room` at an offset that was not known when the copy was
+        /// made: for example, the message was only scheduled, or its publish ended without a definite outcome.
         package static let unknown = Position(epoch: 0, offset: .max)
 
         package let room: RoomName
@@ -50,6 +52,7 @@ package struct MessageOrigin: Equatable, Sendable {
         if publication.mayBeMarker, body.sender == nil, body.payload.elementsEqual("null".utf8) { return nil }
         self = body.origin ?? MessageOrigin()
         for row in sources.indices where sources[row].time == nil { sources[row].time = publication.timestamp }
+        // `origin(in:)` is not a `MessageOrigin`: it returns the epoch in the message's id, which may be a former one.
         let position = Position(epoch: publication.origin(in: epoch), offset: publication.messageOffset)
         sources.append(Source(room: room, position: position, time: publication.timestamp))
         if let user = body.senderName.map({ UserKey(user: $0) }), !users.contains(user) { users.append(user) }

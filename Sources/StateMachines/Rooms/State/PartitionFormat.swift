@@ -13,7 +13,8 @@ package enum PartitionFormat {
     /// From this format on, rooms have a `StreamState`. A partition adopts it with its first `StreamCommand`.
     static let stream: UInt8 = 6
     /// From this format on, the state has `ForwardedMessages`. The partition also accepts a gap in a relay's sequence
-    /// numbers if the relay has had answers to the missing commands, which were then lost with a majority of the disks.
+    /// numbers if the missing commands have already been answered. Such a gap arises when a majority of the disks lose
+    /// committed commands.
     static let forward: UInt8 = 7
     /// From this format on, the state has `FoldedRooms`. A partition adopts it with its first editable namespace.
     static let edit: UInt8 = 8
