@@ -26,7 +26,8 @@ final class FoldKeeper {
     /// The commands with bodies of folded messages that are not applied yet. Such a body may have been erased in the
     /// meantime, so a rewrite of the log for erasures has to take these commands into account.
     var writes = FoldWrites()
-    /// Safe as `unowned`: the `RoomOwner` holds this object, and pending reads and jobs keep its replica alive.
+    /// Safe as `unowned`: the `RoomOwner` holds this object, and pending reads and jobs retain the `Replica`, which
+    /// holds the `RoomOwner`.
     private unowned let owner: RoomOwner
     private let context: ShardContext
     private let evicting = PacedTask(.timers)

@@ -6,8 +6,8 @@ import Primitives
 /// roll says that the clients' run has ended.
 ///
 /// Each ownership begins with an empty roll. A run joins it when its relay has registered with the owner. It ends when
-/// its node reports another run, or has had no link for the length of the lease. Runs from before a restore, a recovery
-/// or a promotion never report, so they need no rule of their own.
+/// its node reports another run, or has lost its link and been silent for the length of the lease. Runs from before a
+/// restore, a recovery or a promotion never report, so they need no rule of their own.
 struct RollCall {
     private struct Row {
         let node: NodeID
@@ -81,7 +81,7 @@ struct RollCall {
 
     /// Whether a run that has left state in the partition has ended. A run on the roll has not. For any other run, the
     /// answer depends on its node:
-    /// - Not recorded: there is no link to watch, so the run has until the end of the roll call to report.
+    /// - Unknown (`home` is nil): there is no link to watch, so the run has until the end of the roll call to report.
     /// - On the roll with another run, or not a peer: the run has ended.
     /// - Up, but not on the roll: the run has one lease from the start of this ownership to report.
     /// - Down: the run ends one lease after the node was last heard, or at once if it was never heard.

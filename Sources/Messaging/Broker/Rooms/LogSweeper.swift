@@ -6,8 +6,8 @@ import Rooms
 /// Moves the retained messages of a partition to the end of its log, so that the rest of the log can be dropped. It
 /// does so when most of the log has expired, and for erasures.
 final class LogSweeper {
-    /// Unowned, because the `RoomOwner` holds this object. Pending log reads and jobs cannot outlive the `RoomOwner`,
-    /// because they keep its replica alive.
+    /// Unowned, because the `RoomOwner` holds this object. Pending log reads and jobs retain the `Replica`, which holds
+    /// the `RoomOwner`, so the reference is still valid when they run.
     private unowned let owner: RoomOwner
     private let context: ShardContext
     private var sweep = SweepSchedule()
@@ -45,8 +45,9 @@ final class LogSweeper {
     private func rewriteForErasures() -> Bool {
         let delay = context.settings.erasureDelay
         let cleanup = context.settings.cleanup
-        // A write of folded messages that is still in flight may put text into the log again that was erased after the
-        // write began. So the rewrite covers only the erasures that precede all such writes; `settled` is their number.
+        // A write of folded messages that is still in flight may contain text that was erased after the write began,
+        // and would put that text back into the log. So the rewrite covers only the erasures that precede all such
+        // writes. `settled` is the number of those erasures.
         switch rewrites.next(
             &owner.state,
             at: context.now,

@@ -4,7 +4,7 @@ import EventLoops
 import Primitives
 import Rooms
 
-/// Reaches the members of one cluster: through their admin ports for a command, or through the mesh for a node.
+/// Reaches the members of one cluster. `vencejo erase` uses their admin ports, and a node uses the mesh.
 package protocol ErasureTransport: Sendable {
     typealias Response = (status: Int, body: [UInt8])
 
@@ -46,7 +46,7 @@ package struct ErasureClient: Sendable {
     /// Nil if no node has answered.
     package var partitions: Int? { reports.compactMap(\.status).first?.partitions }
 
-    /// The latest clock among the nodes at the last survey.
+    /// The latest of the times that the nodes reported in the last `survey`.
     package var time: Timestamp { reports.compactMap { $0.status?.time }.max() ?? WallClock.now() }
 
     package var isStandby: Bool {
@@ -144,7 +144,9 @@ package struct ErasureClient: Sendable {
         }
     }
 
-    /// Sends each purge request to its node. Returns an obstacle for each node that has failed to accept one.
+    /// Sends each request to its node. A request asks a replica to *purge* log files that may still hold an erased
+    /// message: to save a snapshot, and delete the older files (`LogPurge`). Returns an obstacle for each node that has
+    /// failed to accept a request.
     func send(_ requests: [KeyPurgeWatch.Request]) async -> [ErasureObstacle] {
         let failures: [Report] = await askEach { transport, node in
             var report = Report(node: node)

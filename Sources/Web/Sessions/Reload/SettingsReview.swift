@@ -119,8 +119,8 @@ struct SettingsReview {
     }
 
     private mutating func verdict(on membership: ClientSession.Membership, of session: ClientSession) -> Verdict {
-        // A membership that `followsMembers` subscribes to a live member list. The rules of the room whose members it
-        // lists apply, so that room is its `guardedRoom`. For other memberships, it is the subscribed room itself.
+        // `guardedRoom` is the room whose rules apply, normally the subscribed room. If `followsMembers` is true, the
+        // subscription is to the live member list of another room, and `guardedRoom` is that other room.
         let room = membership.guardedRoom
         let row = membership.followsMembers ? former.row(of: room) : membership.namespace
         if hasOtherAccess(room, formerRow: row) {
@@ -211,8 +211,8 @@ struct SettingsReview {
             // A consumer must subscribe again, and an SDK renews a server-side subscription only by reconnecting.
             close(session, .insufficientState)
         } else if membership.isServerSide {
-            // The subscription needs the subscribe hook's approval. The node asks no hook for server-side
-            // subscriptions, so this one ends instead of being renewed.
+            // The subscription needs the subscribe hook's approval, or has lost a feature that it uses. The node asks
+            // no hook for server-side subscriptions, and the client cannot renew one, so this one ends.
             _ = session.dialect?.dismiss(from: membership.name)
         } else if session is PlainSession {
             // Its protocol cannot ask for a new join.
