@@ -1,10 +1,12 @@
 import JSON
 import Rooms
 
-// A `ScalarMark` is a few bytes of whitespace. It says that a payload which is a JSON scalar, such as `123`, arrived in
-// base64, so that `/ws` can present it as text. The mark is normally in the message's tags. In Redis, a message without
-// tags of its own has it at the end of its payload instead, because other programs read the message there, and tags
-// would change its format. These methods move the mark between the two places.
+// A `ScalarMark` is a few bytes of whitespace that flag a payload which arrived in base64 and is a JSON scalar, such as
+// `123`. The publisher may have meant text, so `/ws` presents such a payload as text.
+//
+// The mark is normally in the message's tags. Other programs read the messages in Redis, however, and adding tags would
+// change a message's format. In Redis, a message without tags of its own therefore carries the mark at the end of its
+// payload. These methods move the mark between the two places.
 
 extension MessageBody {
     mutating func moveMarkToPayload() {

@@ -16,7 +16,9 @@ package struct RecordsFile {
     private var base: (revision: UInt64, bytes: Int)?
     private var changed: [[UInt8]: ClusterRecords.Change.Row] = [:]
     private var changedBytes = 0
-    /// The files have the last change, or it is on its way there.
+    /// False while the caller has to call `nextWrite`, and write the result. It turns true when `nextWrite` returns the
+    /// last write that is needed, so before that write has reached the disk. From feature level 6, saving all records
+    /// takes two writes: one of the first file, and one that replaces the outdated second file.
     package private(set) var isSaved = true
 
     package init() {}

@@ -13,7 +13,7 @@ package struct GossipFaults: Sendable {
     private(set) var lostAddress: String?
     /// The last announced address that was found to be one of this machine's.
     private var ownAddress: String?
-    /// When a SWIM probe was answered only over TCP, since the last answer over UDP.
+    /// The times at which a SWIM probe was answered only over TCP. Any answer over UDP clears the list.
     private var fallbacks: [Instant] = []
     /// This and `datagramAcks` are SWIM's counts at the previous call of `note`.
     private var streamAcks: UInt64 = 0

@@ -3,6 +3,7 @@ import NodeSettings
 
 /// Metrics for the known causes of trouble on a node. The alert conditions are evaluated on them.
 package struct HealthMetrics {
+    /// Most of the node's requests keep going unanswered, as `OutcomeJudge` has judged.
     var isFailing: Bool
     var isOutOfDescriptors: Bool
     var uncleanRestarts: Int
@@ -92,7 +93,7 @@ package struct HealthMetrics {
     }
 }
 
-/// How near the cluster's records are to their limits.
+/// The share of their limits that the Redis users and the token revocations (`ClusterRecords`) take.
 package struct RecordUsage {
     /// Below feature level 6, this includes the revocations.
     var users: Double

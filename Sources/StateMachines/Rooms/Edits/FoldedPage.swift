@@ -15,8 +15,8 @@ package enum FoldOrder: UInt8, Sendable {
 /// The result of a folded read, as of one moment. Some bodies may be *spilled*: in the log, and not in memory. To load
 /// them, the caller reads each log entry in `wanted`, and passes it to `consume`.
 package struct FoldedPage: Sendable {
-    /// Where the room's folded history begins, whichever part of it this page has. No retained message has a lower
-    /// offset. With the order `.versions`, it is a version instead: one above the highest that retention has removed.
+    /// The start of the room's whole folded history, not of this page: no retained message has a lower offset. With
+    /// the order `.versions`, the value is a version instead: one above the highest that retention has removed.
     package let first: UInt64
     private let order: FoldOrder
     private var messages: [FoldedMessage]
@@ -44,6 +44,6 @@ package struct FoldedPage: Sendable {
     /// which it has already examined those bodies.
     package mutating func dropSpilled() { messages.removeAll { $0.place != nil } }
 
-    /// Only once no entry is wanted.
+    /// The page's messages. Read this only after all bodies have been loaded, when `wanted` is empty.
     package var publications: [Publication] { messages.map { $0.publication(in: order) } }
 }

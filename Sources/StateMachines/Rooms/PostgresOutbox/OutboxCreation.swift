@@ -14,7 +14,8 @@ package struct OutboxColumns: Equatable, Sendable {
     /// times, so a row may match a published one although their times are a time zone apart.
     ///
     /// Unlike the other fields, this one is computed for each row. For a row whose time is in whole seconds, the hash
-    /// covers only the type: such times can be a time zone apart by chance, and even a `GRANT` changes the revision.
+    /// covers only the type. Two such rows can be a time zone apart by chance, and even a `GRANT` changes the revision,
+    /// so including the revision could make a new row pass for a published one.
     package var createdAtVersion: UInt32 = 0
     /// These two describe the sequence that generates the row IDs: a hash of its options, such as its type, and the
     /// number of its data file (`pg_relation_filenode`). Both are 0 if there is no sequence.

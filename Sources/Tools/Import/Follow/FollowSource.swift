@@ -3,10 +3,11 @@ import Primitives
 import RESP
 import RedisImport
 
-/// Why `vencejo export --follow` cannot go on as it is.
+/// An error that ends or interrupts `vencejo export --follow`.
 enum FollowFailure: Error {
     case fatal(String)
-    /// A server is away or busy. A fresh pass follows when it is back.
+    /// A server is unreachable or busy. The export reconnects, and then copies all keys again (a *pass*, see
+    /// `FollowRun`), because it may have missed changes.
     case interrupted(String)
 }
 
@@ -110,7 +111,8 @@ final class FollowSource {
         return keys
     }
 
-    /// Adds the commands that make these keys of the target equal to the source's. Returns the size of each.
+    /// Adds the commands that make these keys of the target equal to the source's. Returns the size of each key's
+    /// dump, summed over `databases`.
     func read(_ keys: [[UInt8]], in databases: [Int], into writes: inout GuardedWrites) throws(FollowFailure)
         -> [[UInt8]: Int]
     {

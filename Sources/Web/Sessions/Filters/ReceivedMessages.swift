@@ -40,7 +40,8 @@ struct ReceivedMessages {
         if change.replacesTags, matches { return .refold }
         guard message <= unknownThrough else { return .skip }
         // The subscriber may have the message, so a change passes. A folded message only gets here if its tags fail the
-        // filter. It can have passed earlier only under other tags, and its `replacesTags` says whether it had any.
+        // filter. The subscriber can then have that message only if its tags were once different, which `replacesTags`
+        // shows.
         return !isWhole ? .pass : change.replacesTags ? .passAsEdit : .skip
     }
 

@@ -3,6 +3,9 @@
 /// In each `Condition`, `for:` and `window:` are in seconds, and `run:` is the command that shows the cause.
 /// `.increase` and `.delta` cover one minute unless they have a `window:` (see `Signal`). Shared signals, such as
 /// `degraded` and `failing`, are defined in `ConditionGroup`.
+///
+/// As in PromQL, a comparison keeps the values for which it holds, so `x.above(a).above(b)` means that `x` exceeds
+/// both `a` and `b`.
 enum RedisConditions: ConditionGroup {
     static let all: [Condition] = [
         Condition(

@@ -1,4 +1,11 @@
-/// The conditions about disks, memory, CPU and connections.
+/// The alert conditions about disks, memory, CPU and connections.
+///
+/// In each `Condition`, `for:` and `window:` are in seconds, and `run:` is the command that shows the cause.
+/// `.increase` and `.delta` cover one minute unless they have a `window:` (see `Signal`), so 12 stalled seconds are
+/// 20% of the time. Shared signals, such as `freeDisk` and `saturated`, are defined in `ConditionGroup`.
+///
+/// As in PromQL, a comparison keeps the values for which it holds, so `x.above(a).above(b)` means that `x` exceeds
+/// both `a` and `b`.
 enum ResourceConditions: ConditionGroup {
     static let all: [Condition] = [
         Condition(
