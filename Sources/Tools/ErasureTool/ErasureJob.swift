@@ -130,6 +130,9 @@ package struct ErasureJob {
     /// Lists the places where the nodes may have copies that the job neither finds nor waits for.
     static func unchecked(for subject: Subject?) -> [String] {
         var places = ["the logs of key partitions, for what Redis scripts published below feature level 5"]
+        // Dead letters from below level 6 have no `MessageOrigin`, so the search recognizes a former dead-letter room
+        // by its 16 oldest messages. It misses the room if the dead letters there have expired, or if they all come
+        // after 16 other messages.
         places.append(
             "from below feature level 6: dead letters of a former webhook or dead_letter_room that have expired or "
                 + "follow other messages"

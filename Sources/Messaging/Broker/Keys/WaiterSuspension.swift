@@ -1,8 +1,8 @@
 import Keys
 import Primitives
 
-/// Suspends the blocked Redis commands (*waiters*, such as `BLPOP`) of a node's clients as soon as that node is down or
-/// suspected of having failed, and resumes them when it is back.
+/// As soon as a node is down or suspected of having failed, suspends its clients' blocked Redis commands (*waiters*,
+/// such as `BLPOP`). Resumes the commands when the node is back.
 ///
 /// The owner of a key partition keeps an absent node's blocked commands for `BrokerSettings.waiterLease`, in case the
 /// node returns. The commands must not pop elements meanwhile, because their clients may have died with the node, or

@@ -236,8 +236,9 @@ final class RelayedRooms {
             HubMessage.FormerEpoch(epoch: $0.epoch, end: $0.offset)
         }
         if !room.isStored, room.epoch != 0, room.epoch != reply.head.epoch {
-            // Subscribers of a best-effort room have no position to reset. If the new epoch has stored messages,
-            // registering again from its first offset delivers them all.
+            // The owner reports an epoch even for a best-effort room, but its subscribers have no position to reset.
+            // The new epoch may still have stored messages, for example if the owner has learned of a change of the
+            // delivery class before this node. Registering again from the first offset delivers them all.
             rooms[name]?.epoch = reply.head.epoch
             rooms[name]?.next = reply.head.first
             notify(.resumed(name, epoch: reply.head.epoch, next: reply.head.first), hubs: room.hubs)
@@ -266,9 +267,9 @@ final class RelayedRooms {
         answerWaiting(name)
     }
 
-    /// Returns the message that tells hubs that the room has a new epoch. With two regions, it also says where the old
-    /// epoch ended, because with a standby an epoch can end while the room has subscribers: at a forced promotion, or
-    /// when the primary, which does not know the standby's subscribers, deletes the room.
+    /// Returns the message that tells hubs that the room has a new epoch. With two regions, the message also says where
+    /// the old epoch ended, because an epoch can then end while the room has subscribers. That happens at a forced
+    /// promotion, and when the primary deletes a room without knowing that the room has subscribers on the standby.
     private func resetNotice(for room: Room, _ reply: FetchReply) -> HubMessage {
         guard context.control.region != nil else { return .roomReset(reply.room) }
         let position = Position(epoch: reply.head.epoch, offset: reply.lineage.end(of: room.epoch))

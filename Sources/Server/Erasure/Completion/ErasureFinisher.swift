@@ -10,7 +10,7 @@ import Rooms
 /// is, free of erased messages. It then notes that in each partition's *ledger*, its list of erasures
 /// (`ErasureLedger`).
 ///
-/// Every node has a finisher, but in a primary cluster only one of them works: the one on the owner of the
+/// Every node has a finisher, but in a primary cluster only one finisher is active. It runs on the node that owns the
 /// lowest-numbered partition with unfinished erasures. The ledgers say what is left to do and each step may be
 /// repeated, so another node simply begins again after a failover.
 ///
@@ -68,8 +68,10 @@ package struct ErasureFinisher {
         }
     }
 
-    /// Whether the row comes from a partition's owner that has erasures left to finish. Only a standby's rows have
-    /// `completeUntil`. Below feature level 6, rows lack `finished`, and the finisher does nothing.
+    /// Whether `row`, one replica's progress, comes from a partition's owner that has erasures left to finish.
+    /// `completeUntil` serves only to tell the regions apart: it is nil in a primary, where the ledger's `finished`
+    /// counts, and set in a standby, where `cleaned` counts. Below feature level 6, `finished` is nil, and the finisher
+    /// does nothing.
     private func isUnfinished(_ row: ErasureProgress) -> Bool {
         guard row.isOwner, let finished = row.finished else { return false }
         return row.completeUntil == nil ? row.applied > finished : row.applied != cleaned[row.partition] ?? 0
@@ -115,7 +117,7 @@ package struct ErasureFinisher {
             marks[partition] = ledger?.newest
         }
         var sweep = ErasureSweep(partitions: partitions)
-        // With a nil record, the sweep erases only the copies that belong to the erasures in the ledgers.
+        // Nil means that there is no new erasure: the sweep erases only the copies for those in the ledgers.
         if !isStandby { try await sweep.eraseLetters(with: nil, &client) }
         // With `&searched`, the call does not finish the erasures. It only notes in the ledger that their copies are
         // erased, which allows the ledger to drop their records when it is full.

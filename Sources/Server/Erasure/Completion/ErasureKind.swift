@@ -10,7 +10,8 @@ enum ErasureKind {
     case singleMessage
     /// A caller has asked for a room's messages, or a user's.
     case roomOrUser
-    /// A search has found the messages, or has asked for an erasure only to have the partition's log rewritten.
+    /// A search has found the messages, or has requested an erasure of nothing, which forces a rewrite of the
+    /// partition's log.
     case search
 
     init(of record: ErasureRecord) {

@@ -8,8 +8,8 @@ package struct SpillRecord: Sendable {
         case eviction
         /// Keeps the messages: their bodies are in a part of the log that a `LogSweep` is about to drop.
         case relocation
-        /// `FoldReplay` has built the messages from the room's history. `unfolded` is the range of offsets that was
-        /// left to fold, and this record completes those below `end`.
+        /// `FoldReplay` has built the messages from the room's history. `unfolded` is the range of offsets that the
+        /// room had yet to fold. After this record, only the offsets from `end` on remain.
         ///
         /// - Parameter erasures: the partition's number of erasures before the replay read the history. The record is
         ///   ignored if a later erasure may concern the room.

@@ -154,7 +154,8 @@ final class FollowTarget {
         libraries = try readLibraries()
         firstBatchAfterLibraries = sent + 1
         // Stores `firstBatchAfterLibraries` in the server's record, so that `reconnect` can tell whether a restart has
-        // kept the libraries. An empty batch would not update the record with `.unchanged`, hence `.restarted`.
+        // kept the libraries. The server has not restarted: `.restarted` is passed only because an empty batch with
+        // `.unchanged` would leave the record as it is.
         try write(GuardedWrites(), .restarted)
     }
 

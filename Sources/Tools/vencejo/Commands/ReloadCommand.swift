@@ -78,6 +78,8 @@ struct ReloadCommand: AsyncParsableCommand {
             list(report.waitingForMajority)
         )
         add("waits for a restart", list(report.waitingForRestart))
+        // The *application's settings* are namespaces, webhooks and the others that a node reloads all together or not
+        // at all (`RunningConfiguration`). `obstacle` says why the node could not reload them.
         add("the application's settings need a restart", report.obstacle ?? "")
         add("clients that would lose a room", report.clientsLosingRooms.map { String($0) } ?? "")
         add("retention would shorten", list(report.shortenedRetention ?? [], separator: "; "))
