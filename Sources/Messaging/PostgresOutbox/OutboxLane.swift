@@ -23,8 +23,8 @@ struct OutboxLane {
         case upTo(id: Int64)
 
         /// A former reader may have left receipts of any row, so the receipts must stay until the table is empty.
-        /// `beginForgetting` waits until this id is below the *floor*, the table's lowest id. That happens only for an
-        /// empty table, whose floor is `.max`.
+        /// `beginForgetting` waits until the id in `upTo` is below the *floor*, the table's lowest id. An empty table's
+        /// floor is `.max`, and no other floor is above `.max - 1`.
         static let unknown = Receipts.upTo(id: .max - 1)
     }
 
@@ -69,8 +69,9 @@ struct OutboxLane {
         claimID = id
     }
 
-    /// Opens the lane from the next batch on. `batch` itself may have rows that a former reader has deleted since the
-    /// read. The partition may have forgotten their receipts, and would then publish them again.
+    /// Opens the lane from the next batch on. `batch` was read before the claim was granted, so a former reader may
+    /// have published and deleted its rows since. The partition may have forgotten the receipts of those rows, and
+    /// would then publish them again.
     mutating func noteClaimGranted(in batch: UInt64) {
         assert(claim == .requested, "only its answer ends a request")
         claim = .held(firstBatch: batch + 1)

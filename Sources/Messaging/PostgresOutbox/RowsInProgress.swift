@@ -5,7 +5,8 @@ import Rooms
 ///
 /// A schema migration of the table changes the digests that identify rows (`OutboxRowKey`). Below feature level 6,
 /// partitions would take a migrated row for a new one, and publish it again. The reader therefore recognizes the row by
-/// its `OutboxCreation`, and does not repeat the steps whose outcome it already knows.
+/// its `created_at` and the version of the table's columns (together, its `OutboxCreation`), and does not repeat the
+/// steps whose outcome it already knows.
 struct RowsInProgress {
     private struct Entry {
         let key: OutboxRowKey
@@ -39,8 +40,9 @@ struct RowsInProgress {
             guard let known = entries[key.id], known.key == key else { continue }
             let old = known.creation?.columns
             let new = page.columns
-            // Forget the row only if no migration has happened since it was read. `createdAtVersion` is left out of the
-            // comparison, because it is set for each row, and not for the page.
+            // Forget the row only if no migration has happened since it was read. Comparing `old == new` would not
+            // work, because the field `OutboxColumns.createdAtVersion` is filled in only for rows, and is 0 for the
+            // page.
             if old?.table == new?.table, old?.types == new?.types, old?.revision == new?.revision {
                 entries[key.id] = nil
             }

@@ -9,8 +9,9 @@ import RESP
 /// the sum with the one that it stored last time in its *record*, a key on the target. Redis runs a script atomically,
 /// so no write can come between the check and the commands.
 package struct GuardedWrites {
-    /// The state that the target may be in for the script to write. `unchanged` is always accepted: the target has
-    /// neither restarted nor taken a write since the script stored its record.
+    /// A state of the target in which the caller allows the script to write. Whichever state the caller passes, the
+    /// script also accepts `unchanged`, in which the target has neither restarted nor taken a write since the script
+    /// stored its record.
     package enum Start: String, Sendable {
         case unchanged
         /// A server that has no record.

@@ -82,8 +82,8 @@ package struct RevocationTable: Equatable, Sendable {
     /// The earliest end among the revocations that are still in force at `time`. Nil if there are none.
     package func earliestExpiry(after time: Timestamp) -> Timestamp? {
         var first = Timestamp.max
-        /// Counts `end` towards the result if it is after `time`. Otherwise returns false: a page or leaf with that
-        /// earliest end has to be searched for later ones.
+        /// If `end` is after `time`, counts it towards the result and returns true. False means that a page or leaf
+        /// whose earliest end is `end` has to be searched for revocations that end later.
         func take(_ end: Timestamp) -> Bool {
             if end > time { first = min(first, end) }
             return end > time

@@ -88,8 +88,9 @@ final class ReplicaReads {
     }
 
     /// Runs the batch on the replica. Returns nil if the replica is busy or behind, and for a batch that only the owner
-    /// can answer: a script, a slow read, any read while `keymiss` notifications are on, and a read that could find a
-    /// key expired although no applied entry has a timestamp past the key's deadline yet (see `ReadClock`).
+    /// can answer: a script, a slow read, or any read while `keymiss` notifications are on. The owner also gets a read
+    /// of a key whose deadline has passed by the clock, but not yet by the timestamps of the applied entries (see
+    /// `ReadClock`).
     private func run(_ batch: ArraySlice<UInt8>, on keys: KeyOwner) -> KeyOutcome? {
         guard !keys.slow.isBusy, keys.levels.isAgreed, !batch.withUnsafeBytes(KeyBatch.mayRunScript),
             keys.effort(ofBatch: batch) < context.settings.slowElements

@@ -39,7 +39,8 @@ final class CursorRelay {
     /// is urgent. An urgent update is sent at once and never repeated, so it is lost if there is no owner.
     ///
     /// Three kinds of updates are urgent:
-    /// - The start of a new cursor, which `CursorStarts.message` marks as such. The hub verifies that it was stored.
+    /// - The update that creates a cursor when its consumer first subscribes (a *start*, see `CursorStarts`). The hub
+    ///   reads the cursor back, and repeats the update until the cursor is stored or the subscribe times out.
     /// - A count of failed attempts at a message.
     /// - An acknowledgement by a consumer with limited attempts, so that no other consumer of the cursor turns the
     ///   message into a dead letter meanwhile. The hub also sends an ordinary update, in case the urgent one is lost.
