@@ -94,8 +94,10 @@ struct Leadership: Sendable {
         return true
     }
 
-    /// Sends the followers what they may receive now. The replicator may defer what can wait, except during a
-    /// leadership transfer.
+    /// Sends the followers what they may receive now. The replicator may hold back, until `RaftNode.releaseDeferred`,
+    /// what no commit waits for: a new commit index, and entries for followers that the quorum does not need
+    /// (`RaftSettings.Deferral`). It holds back nothing during a leadership transfer, and nothing from a follower that
+    /// has yet to be sent the commit index `Proposals.urgentCommit`.
     mutating func replicate(log: inout RaftLog, output: inout RaftOutput) {
         let urgentCommit = transfer.target == nil ? proposals.urgentCommit : .max
         replicator.replicate(log: &log, urgentCommit: urgentCommit, output: &output)

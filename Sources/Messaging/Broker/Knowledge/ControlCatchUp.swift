@@ -6,8 +6,8 @@ import Raft
 /// shards that they may serve clients. It runs on shard 0. Above all, the node needs the cluster's *records*: its Redis
 /// users and token revocations (`ClusterRecords`).
 ///
-/// A shard must learn of a revocation before it serves its clients again. The shards are therefore told only at a tick,
-/// when the client edges have already been sent the records that were applied in earlier turns.
+/// A shard must learn of a revocation before it serves its clients again. The shards are therefore told only at a tick.
+/// By then, the records that were applied in earlier turns have been sent to the client edges.
 final class ControlCatchUp {
     /// One round of asking all nodes which revision of the records they have. The newest revision among a majority's
     /// answers includes every change that `RecordConfirmations` has confirmed.
@@ -65,8 +65,9 @@ final class ControlCatchUp {
     }
 
     /// Whether a node that has just started knows enough to admit clients. A node with the cluster's state on disk only
-    /// has to apply its own control log, and does not wait at all if that log is faulty. Any other node must catch up
-    /// with the control leader. A new standby must also have received its primary's records.
+    /// has to apply its own control log, unless the replica is *faulty*: it has lost entries or state, and depends on a
+    /// leader to repair it. The node does not wait for that repair. A node without the cluster's state on disk must
+    /// catch up with the control leader. A new standby must also have received its primary's records.
     private func hasLearnedCluster(_ replica: Replica) -> Bool {
         guard context.control.isFounded, context.control.region?.awaitsFirstRecords != true else { return false }
         if context.settings.isEstablished {

@@ -7,10 +7,14 @@ import Rooms
 /// a start is the `CursorUpdate` that creates it, at the position where the consumer subscribes. A later start would
 /// move the cursor forward, past messages that a session has been given but has not acknowledged.
 ///
+/// The owner announces this rule with `FetchReply.keepsFirstCursor` when a relay looks up a cursor. A hub that finds
+/// an earlier position stored than the start it has sent then knows that its start will have no effect, and begins the
+/// subscription at the stored position.
+///
 /// This must work at every feature level, so two signals are encoded in messages that older nodes accept:
 /// - A relay marks an update as a start by sending it twice in one message.
-/// - A relay shows that it understands `FetchReply.keepsFirstCursor` by looking up a cursor with a limit of 1 and no
-///   first offset. The owner sets that flag only in the reply to such a lookup.
+/// - A relay shows that it understands `FetchReply.keepsFirstCursor` by sending its cursor lookup, a `FetchRequest`,
+///   with `from` 0 and `limit` 1. The owner sets that flag only in the reply to such a lookup.
 struct CursorStarts {
     private struct Cursor: Hashable {
         let room: RoomName

@@ -31,8 +31,8 @@ package final class PusherOccupancy {
         /// The offset of the last message to which the former prefixes apply. That message carries `events`.
         let offset: UInt64
         let formerRows: [Row]
-        /// Report the channels that were occupied at `offset`: as vacated under the former prefixes, and then as
-        /// occupied under the new one.
+        /// The events for the channels that were occupied at `offset`. They report first the channels under the former
+        /// prefixes as vacated, and then those under the new prefix as occupied.
         let events: [PusherWebhookEvent]
     }
 
@@ -66,9 +66,9 @@ package final class PusherOccupancy {
 
     package func configure(_ settings: inout RoomForwarder.Settings) {
         settings.rewrite = annotate
-        // A new owner attaches the events of a prefix change to one message. If the former owner went on forwarding
-        // until its next tick, it could acknowledge that message without sending those events. `table()` is nil on a
-        // former owner, so this check stops its forwarder at once.
+        // A new owner attaches the events of a prefix change to one message. The former owner's forwarder learns of
+        // the new owner only at its next tick, and until then could acknowledge that message without those events.
+        // `table()` is nil on a former owner, so this check stops its forwarder at once.
         settings.mayTake = { [table] offset in table()?.lastOffset ?? 0 >= offset }
     }
 
