@@ -32,13 +32,13 @@ struct LookAhead {
     var isPassing: Bool { pass != nil }
     /// The IDs of the rows that the next read skips.
     var skipped: [Int64] { pass?.skipped ?? [] }
-    /// The batch whose held rooms the next one inherits. Nil outside a pass.
+    /// The latest batch of the pass. The next batch holds back the same rooms. Nil outside a pass.
     var lastBatch: OutboxBatch? { pass?.lastBatch }
 
     /// Schedules, begins or continues a pass, after a batch in which rows were held back. Returns true if the next read
     /// should skip those rows. If it returns false, call `endPass`.
     ///
-    /// - Parameter maySkip: whether the table may have more rows after this batch, and they may overtake the held ones.
+    /// - Parameter maySkip: true if the table may have more rows, and those are allowed to overtake the held rows.
     mutating func advance(past batch: OutboxBatch, maySkip: Bool, at now: Instant) -> Bool {
         assert(batch.delay != nil, "only rows that are held back are skipped")
         var pass: Pass

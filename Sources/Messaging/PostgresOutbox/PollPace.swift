@@ -17,8 +17,8 @@ struct PollPace {
     mutating func noteNotification(at now: Instant) { lastNotification = now }
 
     func pause(at now: Instant) -> Interval {
-        // Poll faster only if rows arrive unannounced: there has been no notification since 10 seconds before the
-        // reader last found rows.
+        // Poll faster only if rows arrive unannounced: no notification has ever come, or the reader last found rows
+        // more than 10 seconds after the latest notification.
         guard let lastRow, lastNotification.map({ $0 + .seconds(10) < lastRow }) ?? true else { return longest }
         return min(longest, max(PollPace.shortest, Interval(nanoseconds: (now - lastRow).nanoseconds / 4)))
     }

@@ -31,8 +31,8 @@ final class SubscriberCensus {
         let hub = context.hub.subscribed
         let changed = hub.takeChanges()
         guard !changed.isEmpty else { return }
-        // A crowded hub lists its subscriptions again only at half of `limit`. Otherwise, a hub that hovers around
-        // `limit` would send its whole list again and again.
+        // A crowded hub goes back to listing its subscriptions only once their number has fallen to half of `limit`.
+        // Otherwise, a hub that hovers around `limit` would send its whole list again and again.
         let wasCrowded = reported.contains(.everything)
         let isCrowded = hub.count > (wasCrowded ? limit / 2 : limit)
         var wanted: [Subscribed: Bool] = [:]
@@ -97,7 +97,7 @@ struct NodeSubscribers {
     }
 
     /// Makes the next report replace the node's whole list. Call it when the partition may have forgotten earlier
-    /// reports, or lost them with an owner.
+    /// reports, or lost them in a change of owner.
     mutating func startOver() { needsReplacement = hasReported }
 
     /// Returns what the partition has yet to learn, split into reports of about `batchBytes`, one for each `KeyBatch`.

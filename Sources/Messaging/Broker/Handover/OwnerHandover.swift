@@ -68,6 +68,7 @@ final class OwnerHandover {
         if phase == .flushing && awaited.isEmpty || context.now >= deadline || context.disk != .well {
             phase = .transferring
             owner.replica.raft.transferLeadership(to: target)
+            // Schedule the replica for this turn, so that Raft's messages for the transfer are sent.
             owner.replica.mark()
         }
         return true

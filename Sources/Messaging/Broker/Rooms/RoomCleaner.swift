@@ -37,8 +37,8 @@ final class RoomCleaner {
     /// limit of rooms.
     ///
     /// Besides messages, an expiry removes the records with which the partition detects a relay's repeated commands,
-    /// once that relay has long been silent (`RelayStreams.expire`). A due check of the relays is therefore reason
-    /// enough for an expiry.
+    /// once that relay has long been silent (`RelayStreams.expire`). An expiry is therefore also proposed, even if no
+    /// message has expired, when it is time to look for silent relays again (`Owner.isRelayCheckDue`).
     private var needsExpiry: Bool {
         let since = now - owner.lastHousekeeping
         if since >= context.settings.housekeeping {
@@ -102,6 +102,8 @@ final class RoomCleaner {
             at: now,
             vacancy: context.settings.vacancy
         )
+        // `ending` lists the rooms to delete. A deletion changes the epoch that new rooms get, so `told` lists the
+        // rooms that do not exist yet, but whose epochs subscribers were already given. Those rooms keep their epochs.
         for command in commands { owner.gather { $0.end(command.ending, told: command.told) } }
         return visited
     }

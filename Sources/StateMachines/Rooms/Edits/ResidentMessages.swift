@@ -1,8 +1,8 @@
 import DequeModule
 import Primitives
 
-/// The folded messages of a room (messages with their changes applied) that are in memory. `FoldedRoom` also has those
-/// that were moved to the log.
+/// The folded messages of a room (messages with their changes applied) that are in memory. `FoldedRoom` combines them
+/// with the older ones, which were moved to the log (`SpilledMessages`).
 ///
 /// A message's *version* is the offset of its latest change, or its own offset if it was never changed.
 struct ResidentMessages: Sendable {

@@ -9,9 +9,9 @@ package struct ErasedOrigins: Sendable {
         /// message, so a match needs no comparison of times. It therefore also catches a copy that was made after the
         /// erasure, such as a dead letter from a delivery that was still under way.
         var epochs: [UInt64: Set<UInt64>] = [:]
-        /// The time of the last erasure of some of the room's messages, selected by offset. A source whose offset is
-        /// unknown, such as a scheduled message, may have been one of them. To be safe, such a source counts as erased
-        /// if it was published before this time.
+        /// The time of the last erasure that selected individual messages of the room by their offsets. A source whose
+        /// offset is unknown, such as a scheduled message, may have been one of them. To be safe, such a source counts
+        /// as erased if it was published before this time.
         var someBefore: Timestamp = 0
         /// The time of the last erasure of the whole room.
         var allBefore: Timestamp = 0

@@ -76,8 +76,8 @@ final class FollowRun {
         try takeChanges()
         let start = ImportClock.now
         let keys = changed.take(at: start)
-        // A change names its key, but not its database. Counting after `takeChanges` ensures that `databases` includes
-        // a database whose first key is among these changes.
+        // A change names its key, but not its database. Fetching the key counts after `takeChanges` ensures that
+        // `databases` includes a database whose first key is among these changes.
         let counts = try source.client.keyCounts()
         databases.formUnion(counts.keys)
         // The write is sent even without keys, because it also checks that no other client has written to the target.

@@ -2,9 +2,9 @@
 /// requires an example, a runbook section and a drill for each. A *drill* provokes the condition in a real cluster
 /// (Tests/Python/Drills/incidents.py).
 ///
-/// A condition that looks at the last minute must hold for longer than a minute, so that a single burst, such as a
-/// failover or a restart, raises no alert. Where one cause has several symptoms, `Signal.unless` silences all but the
-/// most specific.
+/// A condition that looks at the last minute raises its alert only once it has held for longer than a minute. A single
+/// burst, such as a failover or a restart, then raises none. Where one cause has several symptoms, `Signal.unless`
+/// silences all but the most specific.
 package enum ConditionCatalogue {
     package static let all: [Condition] =
         ClusterConditions.all + RegionConditions.all + ResourceConditions.all + ClientConditions.all
