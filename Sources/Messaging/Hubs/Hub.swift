@@ -42,7 +42,7 @@ package final class Hub {
     /// The replies to the node's own commands on Redis keys, with their request numbers. The broker takes them.
     package var ownKeyReplies: [(number: UInt64, result: Result<KeyOutcome, RequestError>)] = []
     /// The answers to the broker's own counted publishes, with their request numbers. The broker takes them.
-    package var ownPublishes: [(number: UInt64, result: Result<Int, RequestError>)] = []
+    package var ownPublishReplies: [(number: UInt64, result: Result<Int, RequestError>)] = []
     package var observer: (any PublishObserver)?
     package private(set) var outcomes = RequestOutcomes()
 
@@ -248,7 +248,8 @@ package final class Hub {
         case .published(let token, let result):
             outcomes.count(result)
             context.emit(.published(token, result))
-        case .received(let token, let result) where token.session == .node: ownPublishes.append((token.command, result))
+        case .received(let token, let result) where token.session == .node:
+            ownPublishReplies.append((token.command, result))
         case .received(let token, let result):
             outcomes.count(result)
             context.emit(.received(token, result))

@@ -78,13 +78,13 @@ package struct ErasureJob {
         if let subject {
             try ErasureJob.expectSupport(in: client.reports)
             let record = try await erase(subject, partitions: partitions, &sweep, &client, &summary)
-            try await sweep.eraseLetters(with: record, &client)
+            try await sweep.eraseCopies(with: record, &client)
             tell(result(of: subject, messages: summary.messages, deadLetters: sweep.deadLetters))
         } else if client.isStandby {
             summary.notChecked.append("dead letters: vencejo erase searches them on the primary")
         } else {
             do {
-                try await sweep.eraseLetters(with: nil, &client)
+                try await sweep.eraseCopies(with: nil, &client)
             } catch {
                 summary.waitingFor = [ErasureObstacle(reason: "dead letters were not searched: \(error)")]
             }
@@ -149,7 +149,7 @@ package struct ErasureJob {
 
     // MARK: Erasing
 
-    /// Erases the subject. Returns a record of the erasure, with which `ErasureSweep.eraseLetters` finds the dead
+    /// Erases the subject. Returns a record of the erasure, with which `ErasureSweep.eraseCopies` finds the dead
     /// letters of the erased messages.
     private func erase(
         _ subject: Subject,

@@ -47,10 +47,10 @@ final class TurnRunner {
             }
             if context.agenda.deliverMessages(to: router) { continue }
             // The broker itself sends requests through the hub, for example to publish a script's messages or to read
-            // mirrored keys. `ownPublishes` and `ownKeyReplies` hold the answers to those requests.
-            if !hub.ownPublishes.isEmpty {
-                let answers = hub.ownPublishes
-                hub.ownPublishes = []
+            // mirrored keys. `ownPublishReplies` and `ownKeyReplies` hold the answers to those requests.
+            if !hub.ownPublishReplies.isEmpty {
+                let answers = hub.ownPublishReplies
+                hub.ownPublishReplies = []
                 for (number, result) in answers { context.completePublish(number, with: result) }
                 continue
             }

@@ -118,7 +118,7 @@ package struct ErasureFinisher {
         }
         var sweep = ErasureSweep(partitions: partitions)
         // Nil means that there is no new erasure: the sweep erases only the copies for those in the ledgers.
-        if !isStandby { try await sweep.eraseLetters(with: nil, &client) }
+        if !isStandby { try await sweep.eraseCopies(with: nil, &client) }
         // With `&searched`, the call does not finish the erasures. It only notes in the ledger that their copies are
         // erased, which allows the ledger to drop their records when it is full.
         for (partition, mark) in marks where !isStandby && mark.number != swept[partition] {

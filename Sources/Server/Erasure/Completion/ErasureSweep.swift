@@ -19,7 +19,7 @@ package struct ErasureSweep {
     private let progress: (_ partition: Int, _ found: Int) -> Void
     /// In a dry run: the erasures that the search for a user would have made.
     private var previewed: [ErasureRecord] = []
-    /// How many copies `eraseLetters` has erased, or would have erased in a dry run.
+    /// How many copies `eraseCopies` has erased, or would have erased in a dry run.
     package private(set) var deadLetters = 0
     /// True if a full ledger has dropped the records of old erasures, whose dead letters therefore cannot be found.
     package private(set) var lacksRecords = false
@@ -57,7 +57,7 @@ package struct ErasureSweep {
     ///
     /// - Parameter record: the erasure that the caller has just requested. The ledgers may lack it, as they do in a dry
     ///   run. Nil if the caller only completes earlier erasures.
-    package mutating func eraseLetters(with record: ErasureRecord?, _ client: inout ErasureClient) async throws {
+    package mutating func eraseCopies(with record: ErasureRecord?, _ client: inout ErasureClient) async throws {
         var rewritten: Set<Int> = []
         // The search cannot find expired dead letters, whose bytes may still be in the log, so each partition with
         // copies also needs a rewrite. Requesting the rewrite leaves a *mark* in the partition's ledger

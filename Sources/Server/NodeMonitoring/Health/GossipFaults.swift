@@ -7,7 +7,7 @@ package struct GossipFaults: Sendable {
     /// How long an entry stays in `fallbacks`.
     private static let memory = Interval.seconds(30)
     /// UDP counts as blocked at this many `fallbacks`. Fewer may be due to packet loss or a brief delay.
-    private static let fewFallbacks = 4
+    private static let fallbacksNeeded = 4
 
     /// The address that the node announces, if it was one of this machine's, and is not any more.
     private(set) var lostAddress: String?
@@ -21,7 +21,7 @@ package struct GossipFaults: Sendable {
 
     package init() {}
 
-    var isUDPBlocked: Bool { fallbacks.count >= GossipFaults.fewFallbacks }
+    var isUDPBlocked: Bool { fallbacks.count >= GossipFaults.fallbacksNeeded }
 
     /// Takes SWIM's running counts of answers over TCP (`streamAcks`) and UDP (`datagramAcks`). Any answer over UDP,
     /// even a late one, shows that UDP works.

@@ -170,8 +170,8 @@ struct FoldedMessage: Sendable {
             content = .resident(body)
         } else if editor != nil, let message = try? MessageBody(decoding: body[...]) {
             // If a publish hook may have replaced the user's name in the payload, only the message's origin has the
-            // true sender (`unnamedSender`).
-            let user = message.unnamedSender ?? message.senderName.map { UserKey(user: $0) }
+            // true sender (`senderFromOrigin`).
+            let user = message.senderFromOrigin ?? message.senderName.map { UserKey(user: $0) }
             content = .removed(sender: user ?? .unknown)
         }
     }

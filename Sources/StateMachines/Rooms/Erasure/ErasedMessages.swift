@@ -26,7 +26,7 @@ package struct ErasedMessages: Equatable, Sendable {
         if let change = message.change, offsets.contains(change.message) { return true }
         // A copy is found by its origin.
         guard !senders.isEmpty, message.origin?.isOfCopy != true else { return false }
-        if let user = message.unnamedSender, publication.timestamp < senders[user] ?? 0 { return true }
+        if let user = message.senderFromOrigin, publication.timestamp < senders[user] ?? 0 { return true }
         let name = readsPayload ? message.senderName : message.sender.map { Array($0.user) }
         guard let user = name, let end = senders[UserKey(user: user)] else { return false }
         return publication.timestamp < end
@@ -41,7 +41,7 @@ package struct ErasedMessages: Equatable, Sendable {
 
 extension MessageBody {
     /// The user who sent it, if only its origin knows that.
-    var unnamedSender: UserKey? { origin?.isOfCopy == false ? origin?.users.first : nil }
+    var senderFromOrigin: UserKey? { origin?.isOfCopy == false ? origin?.users.first : nil }
 
     /// The user who sent it, according to its sender or else to its payload.
     var senderName: [UInt8]? {

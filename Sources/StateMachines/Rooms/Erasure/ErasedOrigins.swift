@@ -12,9 +12,9 @@ package struct ErasedOrigins: Sendable {
         /// The time of the last erasure that selected individual messages of the room by their offsets. A source whose
         /// offset is unknown, such as a scheduled message, may have been one of them. To be safe, such a source counts
         /// as erased if it was published before this time.
-        var someBefore: Timestamp = 0
+        var lastOffsetErasure: Timestamp = 0
         /// The time of the last erasure of the whole room.
-        var allBefore: Timestamp = 0
+        var lastRoomErasure: Timestamp = 0
     }
 
     private var rooms: [RoomName: Room] = [:]
@@ -28,10 +28,10 @@ package struct ErasedOrigins: Sendable {
                 continue
             }
             var room = rooms.removeValue(forKey: record.room) ?? Room()
-            if record.scope == .room { room.allBefore = max(room.allBefore, record.before) }
+            if record.scope == .room { room.lastRoomErasure = max(room.lastRoomErasure, record.before) }
             for offset in record.offsets {
                 room.epochs[offset, default: []].formUnion(record.epochs)
-                room.someBefore = max(room.someBefore, record.before)
+                room.lastOffsetErasure = max(room.lastOffsetErasure, record.before)
             }
             rooms[record.room] = room
         }
@@ -54,8 +54,8 @@ package struct ErasedOrigins: Sendable {
 
     private func covers(_ source: MessageOrigin.Source, publishedAt time: Timestamp) -> Bool {
         guard let room = rooms[source.room] else { return false }
-        if time < room.allBefore { return true }
-        if source.position == MessageOrigin.Source.unknown { return time < room.someBefore }
+        if time < room.lastRoomErasure { return true }
+        if source.position == MessageOrigin.Source.unknown { return time < room.lastOffsetErasure }
         guard let epochs = room.epochs[source.position.offset] else { return false }
         // Epoch 0 means that the source's epoch is unknown, so the offset alone decides.
         return source.position.epoch == 0 || epochs.contains(source.position.epoch)

@@ -58,10 +58,10 @@ struct Attribution {
 
     /// All apps that share the room get the same message, so each of them must trust one of the client's roles.
     private func isTrusted(in room: RoomName) -> Bool {
-        !edge.context.pusherApps.have(room) { !$0.settings.trustedRoles.contains(where: identity.roles.contains) }
+        !edge.context.pusherApps.hasChannel(room) { !$0.settings.trustedRoles.contains(where: identity.roles.contains) }
     }
 
     private func reachesPusherClients(_ request: PublishRequest) -> Bool {
-        edge.context.pusherApps.have(RoomName(request.channel))
+        edge.context.pusherApps.hasChannel(RoomName(request.channel))
     }
 }

@@ -182,7 +182,7 @@ final class RoomGate {
             try checkSize(largest, of: request, namespace)
         case .presence:
             guard !context.namespaces[namespace].presence.answers,
-                !context.pusherApps.have(request.room, where: { $0.hasPresence(in: request.room) })
+                !context.pusherApps.hasChannel(request.room, where: { $0.hasPresence(in: request.room) })
             else { return }
             let reason = "the room has no presence: its namespace needs presence = true, which Redis mode does not have"
             throw RoomRefusal(ClientError(code: 108, message: reason), .badRequest)

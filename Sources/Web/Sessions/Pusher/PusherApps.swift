@@ -18,7 +18,7 @@ struct PusherApps {
     subscript(id: String) -> PusherApp? { byID[id] }
 
     /// Whether the room is a channel of an app that passes `test`.
-    func have(_ room: RoomName, where test: (PusherApp) -> Bool = { _ in true }) -> Bool {
+    func hasChannel(_ room: RoomName, where test: (PusherApp) -> Bool = { _ in true }) -> Bool {
         guard !groups.isEmpty else { return false }
         // One app's prefix may begin with another's, so try every matching prefix, longest first.
         var start = room.bytes
