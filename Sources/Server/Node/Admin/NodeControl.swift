@@ -74,7 +74,10 @@ struct NodeControl: Sendable {
 
     private func request(_ command: String, _ parameters: [String: String]) -> Result<ControlRequest, Refusal> {
         switch (command, parameters["force"]) {
-        case ("rebalance", _): return .success(parameters["dry-run"] == nil ? .rebalance : .plan)
+        case ("rebalance", _):
+            // `/reload` spells it `dry_run`.
+            let isDryRun = parameters["dry-run"] != nil || parameters["dry_run", default: "false"] != "false"
+            return .success(isDryRun ? .plan : .rebalance)
         case ("promote", nil), ("promote", "false"): return .success(.region(.promote))
         case ("promote", "true"): return .success(.region(.forcePromote))
         case ("promote", _): return .failure(Refusal(reason: "force must be true or false"))

@@ -486,6 +486,9 @@ extension RealProcesses {
                 let answer = try await Self.command(cluster, "rebalance", "--dry-run", "--json").joined()
                 let plan = try PlacementPlan(json: Array(answer.utf8))
                 #expect(plan.moves.allSatisfy { after[$0.partition] == $0.from }, "\(plan)")
+                let path = "/rebalance?dry_run=true"
+                let reply = try await cluster.admin(0).send("POST", path, json: [], timeout: .seconds(10))
+                #expect(try PlacementPlan(json: Array(reply.text.utf8)).moves.count == plan.moves.count)
 
                 let lines = try await Self.command(cluster, "events", "--ungrouped", "--last", "1000")
                 #expect(lines.contains { $0.contains("  member  n4 belongs to the cluster") }, "\(lines)")
