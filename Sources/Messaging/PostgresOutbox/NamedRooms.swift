@@ -1,53 +1,85 @@
 import JSON
 import Rooms
 
-/// Finds the rooms that an outbox row with an invalid API call was meant for. The outbox publishes a report with the
-/// content of each failed row, and erasing one of these rooms must erase that report too (`MessageOrigin`).
+/// Finds the rooms that an invalid API call was meant for, so that erasing such a room also erases the record of the
+/// failed row.
 ///
-/// The call cannot be parsed: it may be cut off, nested too deeply or not JSON at all. This type therefore searches the
-/// text for members named `channel` or `channels`, at any depth and in any letter case. It cannot mistake the inside of
-/// a string for such a member, because quotes are escaped there.
-enum NamedRooms {
-    /// The most rooms to return. Their names are stored with the report, which has to fit into a log entry.
+/// The API's own decoder has rejected the call, which may be cut off, nested too deeply or have unknown members. This
+/// type reads only `channel`, `channels` and the `commands` of a batch, and keeps what it has found before an error.
+struct NamedRooms {
+    /// The names are stored with the record, which has to fit into a log entry.
     private static let countMax = 16_384
     private static let nameBytesMax = 255
-    private static let members: [[UInt8]] = [Array(#""channel""#.utf8), Array(#""channels""#.utf8)]
 
-    /// Returns each room that the texts name once, in order of appearance. The texts are the parts of a row's payload
-    /// that were read (`OutboxRow.payload` and `tail`).
-    static func find(in texts: [[UInt8]]) -> [RoomName] {
-        var rooms: [RoomName] = []
-        var known: Set<RoomName> = []
-        for text in texts {
-            for start in text.indices where text[start] == UInt8(ascii: "\"") && rooms.count < countMax {
-                guard let member = members.first(where: { text[start...].starts(with: $0, by: matches) }) else {
-                    continue
-                }
-                let names = text.withUnsafeBytes { strings(afterNameEndingAt: start + member.count, in: $0) }
-                rooms += names.filter { $0.count <= nameBytesMax && known.insert($0).inserted }
+    /// Each room once, in the order of the payload.
+    private(set) var rooms: [RoomName] = []
+    private var known: Set<RoomName> = []
+
+    init(in row: OutboxRow) {
+        for text in [row.payload, NamedRooms.lastMembers(in: row.tail)] {
+            text.withUnsafeBytes { raw in
+                var scanner = JSONScanner(raw, depthLimit: .max)
+                try? readCall(&scanner, isInBatch: false)
             }
         }
-        return Array(rooms.prefix(countMax))
     }
 
-    private static func matches(_ byte: UInt8, _ lowercase: UInt8) -> Bool {
-        (UInt8(ascii: "A")...UInt8(ascii: "Z")).contains(byte) ? byte | 0x20 == lowercase : byte == lowercase
+    private mutating func readCall(_ scanner: inout JSONScanner, isInBatch: Bool) throws(JSONError) {
+        guard try NamedRooms.enter("{", &scanner) else { return }
+        while let name = try scanner.nextMember() {
+            switch String(decoding: scanner.text(name), as: UTF8.self).lowercased() {
+            case "channel": try readRoom(&scanner)
+            case "channels":
+                guard try NamedRooms.enter("[", &scanner) else { continue }
+                while try scanner.nextElement() { try readRoom(&scanner) }
+            case "commands" where !isInBatch:
+                guard try NamedRooms.enter("[", &scanner) else { continue }
+                // Each command is an object that maps a method's name to its call.
+                while try scanner.nextElement() {
+                    guard try NamedRooms.enter("{", &scanner) else { continue }
+                    while try scanner.nextMember() != nil { try readCall(&scanner, isInBatch: true) }
+                }
+            default: _ = try scanner.value()
+            }
+        }
     }
 
-    /// Reads the value of the JSON member whose name ends at `position`. Returns the value if it is a string. If it is
-    /// an array, returns its strings up to the first error or nested value.
-    private static func strings(afterNameEndingAt position: Int, in raw: UnsafeRawBufferPointer) -> [RoomName] {
-        var scanner = JSONScanner(raw, from: position)
-        guard (try? scanner.peek()) == UInt8(ascii: ":") else { return [] }
-        scanner = JSONScanner(raw, from: scanner.position + 1)
-        let isList = (try? scanner.enterArray()) != nil
-        var names: [RoomName] = []
-        repeat {
-            guard !isList || (try? scanner.nextElement()) == true, let first = try? scanner.peek(),
-                !"[{".utf8.contains(first), let value = try? scanner.value()
-            else { break }
-            if value.kind == .string { names.append(RoomName(Array(scanner.text(value)))) }
-        } while isList
-        return names
+    private mutating func readRoom(_ scanner: inout JSONScanner) throws(JSONError) {
+        let value = try scanner.value()
+        guard value.kind == .string, rooms.count < NamedRooms.countMax else { return }
+        let room = RoomName(Array(scanner.text(value)))
+        if room.count <= NamedRooms.nameBytesMax, known.insert(room).inserted { rooms.append(room) }
+    }
+
+    /// Enters the next value if it begins with the bracket. Otherwise skips it, and returns false.
+    private static func enter(_ bracket: Unicode.Scalar, _ scanner: inout JSONScanner) throws(JSONError) -> Bool {
+        guard try scanner.peek() == UInt8(ascii: bracket) else {
+            _ = try scanner.value()
+            return false
+        }
+        if bracket == "{" { try scanner.enterObject() } else { try scanner.enterArray() }
+        return true
+    }
+
+    /// Takes the last bytes of a JSON object, and returns an object of the members that lie wholly within them.
+    ///
+    /// The bytes may begin inside a string, so they are scanned from the end.
+    private static func lastMembers(in tail: [UInt8]) -> [UInt8] {
+        var start = tail.endIndex
+        var depth = 0
+        var isInString = false
+        for index in tail.indices.reversed() {
+            switch Unicode.Scalar(tail[index]) {
+            case "\"":
+                let backslashes = tail[..<index].reversed().prefix { $0 == UInt8(ascii: "\\") }
+                if backslashes.count.isMultiple(of: 2) { isInString.toggle() }
+            case _ where isInString: break
+            case "}", "]": depth += 1
+            case "{", "[": depth -= 1
+            case "," where depth == 1: start = index + 1
+            default: break
+            }
+        }
+        return [UInt8(ascii: "{")] + tail[start...]
     }
 }

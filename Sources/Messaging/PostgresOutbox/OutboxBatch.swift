@@ -259,7 +259,7 @@ final class OutboxBatch {
         var sources = row.progress.sources.sorted { $0.key < $1.key }.map(\.value)
         // A row that is not a valid call has no steps.
         if sources.isEmpty {
-            sources = NamedRooms.find(in: [row.row.payload, row.row.tail]).map {
+            sources = NamedRooms(in: row.row).rooms.map {
                 MessageOrigin.Source(room: $0, position: MessageOrigin.Source.notStored)
             }
         }

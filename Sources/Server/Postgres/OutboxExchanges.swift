@@ -134,8 +134,8 @@ package struct OutboxExchanges {
 }
 
 extension OutboxRow {
-    /// How much of the end of a truncated payload is kept in `tail`.
-    static let tailBytes = 64 << 10
+    /// How much of the end of a truncated payload is kept in `tail`: enough for the 1,000 rooms of a broadcast.
+    static let tailBytes = 320 << 10
 
     /// Cuts the payload to `limit` bytes. If it is truncated, here or by the database, its end is kept in `tail`.
     ///

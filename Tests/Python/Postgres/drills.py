@@ -346,10 +346,16 @@ def erased_failed_rows(shop: Shop) -> None:
     unparsed = [{"channel": "desk", "data": data} for data in ("x" * 1_200_000, "x" * 2_000_000, deep)]
     unparsed += [invalid | {"Channel": "desk"}, invalid | {"channels": ["other", 7, "desk"]}]
     shop.insert(*[("publish", row) for row in unparsed], ("batch", {"commands": [{"publish": unparsed[3]}], "x": 1}))
-    shop.insert(("publish", {"channel": "other", "data": '"channel":"desk"', "unknown_member": 1}))
+    many = ["desk", *(f"{number:0250}" for number in range(999))]
+    shop.insert(("broadcast", {"channels": many, "data": '"}\\' * 700_000}))
+    # These only mention the room in their data.
+    mention = {"channel": "desk"}
+    large = {"a": "x" * 2_000_000} | mention
+    shop.insert(*[("publish", {"channel": "other", "data": data, "x": 1}) for data in (mention, large)])
     shop.await_empty()
-    same(sum(1 for row in messages(shop, FAILED) if row), 8)
-    same(left_after("--room", "desk", "--all"), ["public", '"channel":"desk"'])
+    same(sum(1 for row in messages(shop, FAILED) if row), 10)
+    shop.run("vencejo", "erase", "--room", "desk", "--all")
+    same([row["id"] for row in messages(shop, FAILED) if row], [2, 12, 13])
 
 
 def unanswered_statement(shop: Shop) -> None:
