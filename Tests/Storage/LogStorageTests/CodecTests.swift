@@ -218,6 +218,23 @@ struct CodecTests {
         return builder.finish()
     }
 
+    @Test func `a large entry begins a block if it would overfill the open one`() throws {
+        var builder = SegmentBuilder(group: group(1), incarnation: 3, sequence: 4, first: 1, previousTerm: 0)
+        for (index, size) in zip(LogIndex(1)..., [100, 33_000, 33_000, 100, 70_000]) {
+            builder.append(Entry(term: 1, index: index, data: CodecTests.noise(size, seed: index)))
+        }
+        let (bytes, header, _) = builder.finish()
+        let counts = try bytes.withUnsafeBytes { raw in
+            var offset = SegmentHeader.size
+            return try (0..<3).map { _ in
+                let block = try SegmentBlock.decode(raw, at: offset, of: header)
+                offset += block.totalLength
+                return block.count
+            }
+        }
+        #expect(counts == [2, 2, 1])
+    }
+
     static func readSegment(_ raw: UnsafeRawBufferPointer) -> [Entry] {
         var entries: [Entry] = []
         guard let header = try? SegmentHeader.decode(raw) else { return [] }
