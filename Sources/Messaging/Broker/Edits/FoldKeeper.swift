@@ -18,6 +18,8 @@ final class FoldKeeper {
     /// The most memory that one round of evictions frees.
     private static let evictionBytes = 4 << 20
     private static let smallRecordBytes = 8 << 10
+    /// The bytes that a spill record usually takes in an entry, in addition to its bodies.
+    private static let recordOverhead = 2 << 10
     private static let pageMessages = 1024
     private static let pageBytes = 512 << 10
     /// The wait after a round without progress.
@@ -92,10 +94,12 @@ final class FoldKeeper {
     /// - Parameter subject: nil for a record that a `LogSweep` copies from the oldest part of the log. `writes` need
     ///   not track those, because a rewrite for erasures never begins during a sweep.
     func write(_ record: SpillRecord, as subject: FoldWrites.Subject?) {
+        // A buffer that grew by doubling would be half empty, and the log keeps it in memory until it is flushed.
+        let bytes = record.bodyBytes + FoldKeeper.recordOverhead
         if let subject {
-            write(subject, bytes: record.bodyBytes) { $0.spill(record) }
+            write(subject, bytes: bytes) { $0.spill(record) }
         } else {
-            owner.gather { $0.spill(record) }
+            owner.gather(capacity: bytes) { $0.spill(record) }
         }
         if record.bodyBytes >= FoldKeeper.smallRecordBytes, let entry = owner.takeOpenEntry() { owner.enqueue(entry) }
     }

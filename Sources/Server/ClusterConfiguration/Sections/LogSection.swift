@@ -10,7 +10,7 @@ extension ClusterConfiguration {
         package var retention = Retention()
         package var snapshotEveryEntries = 10_000
         package var tailRingBytes = 4 << 20
-        package var foldedCacheSize = 32 << 20
+        package var foldedCacheSize = 16 << 20
         package var cacheSize = 0
         package var minFreeDisk = 256 << 20
         package var scrubInterval = Interval.seconds(24 * 3600)
