@@ -16,7 +16,7 @@ struct NamedRooms {
     private var known: Set<RoomName> = []
 
     init(in row: OutboxRow) {
-        for text in [row.payload, NamedRooms.lastMembers(in: row.tail)] {
+        for text in [row.payload, NamedRooms.lastMembers(in: row.tail)] where rooms.isEmpty {
             text.withUnsafeBytes { raw in
                 var scanner = JSONScanner(raw, depthLimit: .max)
                 try? readCall(&scanner, isInBatch: false)
@@ -28,10 +28,13 @@ struct NamedRooms {
         guard try NamedRooms.enter("{", &scanner) else { return }
         while let name = try scanner.nextMember() {
             switch String(decoding: scanner.text(name), as: UTF8.self).lowercased() {
-            case "channel": try readRoom(&scanner)
-            case "channels":
-                guard try NamedRooms.enter("[", &scanner) else { continue }
-                while try scanner.nextElement() { try readRoom(&scanner) }
+            case "channel", "channels":
+                if try scanner.peek() == UInt8(ascii: "[") {
+                    try scanner.enterArray()
+                    while try scanner.nextElement() { try readRoom(&scanner) }
+                } else {
+                    try readRoom(&scanner)
+                }
             case "commands" where !isInBatch:
                 guard try NamedRooms.enter("[", &scanner) else { continue }
                 // Each command is an object that maps a method's name to its call.

@@ -344,7 +344,7 @@ def erased_failed_rows(shop: Shop) -> None:
 
     deep = json.loads("[" * 70 + "]" * 70)
     unparsed = [{"channel": "desk", "data": data} for data in ("x" * 1_200_000, "x" * 2_000_000, deep)]
-    unparsed += [invalid | {"Channel": "desk"}, invalid | {"channels": ["other", 7, "desk"]}]
+    unparsed += [invalid | {"Channel": "desk"}, invalid | {"channels": ["other", 7, "desk"]}, {"channels": "desk"}]
     shop.insert(*[("publish", row) for row in unparsed], ("batch", {"commands": [{"publish": unparsed[3]}], "x": 1}))
     many = ["desk", *(f"{number:0250}" for number in range(999))]
     shop.insert(("broadcast", {"channels": many, "data": '"}\\' * 700_000}))
@@ -353,9 +353,9 @@ def erased_failed_rows(shop: Shop) -> None:
     large = {"a": "x" * 2_000_000} | mention
     shop.insert(*[("publish", {"channel": "other", "data": data, "x": 1}) for data in (mention, large)])
     shop.await_empty()
-    same(sum(1 for row in messages(shop, FAILED) if row), 10)
+    same(sum(1 for row in messages(shop, FAILED) if row), 11)
     shop.run("vencejo", "erase", "--room", "desk", "--all")
-    same([row["id"] for row in messages(shop, FAILED) if row], [2, 12, 13])
+    same([row["id"] for row in messages(shop, FAILED) if row], [2, 13, 14])
 
 
 def unanswered_statement(shop: Shop) -> None:
