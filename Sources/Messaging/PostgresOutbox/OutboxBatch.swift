@@ -36,6 +36,8 @@ final class OutboxBatch {
         /// The row may be deleted.
         fileprivate(set) var isDone = false
         private var isCounted = false
+        /// The row was taken for one that had been published before, and the reader has yet to log that.
+        var isRepeat = false
         /// The row's digest when its first step was sent. All its receipts use this one, even if a migration of the
         /// table changes the row's bytes.
         fileprivate var digest: [UInt8]?
@@ -140,6 +142,8 @@ final class OutboxBatch {
                 if case .failure(let refusal) = answer, row.progress.failure == nil {
                     row.progress.failure = (step.room.map { "\($0): " } ?? "") + refusal.reason
                 }
+                // A duplicate of a row that is known to be new comes from the application's own idempotency key.
+                if case .success(.duplicate?) = answer, row.row.creation?.isNew != true { row.progress.isRepeat = true }
                 if row.progress.failure != nil || row.progress.steps.count > 1 {
                     row.progress.sources[index] = step.source(after: answer)
                 }

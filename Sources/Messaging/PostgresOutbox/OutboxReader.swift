@@ -36,6 +36,8 @@ package final class OutboxReader {
         /// Rows have to wait for this reason.
         case delayed(String)
         case rowFailed(id: Int64, reason: String)
+        /// These rows were not published again, because the same rows had been published before.
+        case rowsRepeated(ids: [Int64])
     }
 
     package struct Figures: Sendable {
@@ -54,7 +56,7 @@ package final class OutboxReader {
     private enum SinceClaim {
         /// No read of the table's first rows has begun, so the IDs that were read may belong to other rows by now.
         case unread
-        /// The table may still have rows that another reader has published.
+        /// The table may still have published rows that only the partitions recognize, such as another reader's.
         case read
         /// The table has been empty, so this reader knows every row that is published.
         case seenEmpty
@@ -220,6 +222,7 @@ package final class OutboxReader {
         if !run.lookAhead.isPassing { run.lag.note(page.rows, at: api.now) }
         run.partitions.noteFloor(page.lowestID, at: api.now)
         if page.lowestID == nil, run.sinceClaim == .read { run.sinceClaim = .seenEmpty }
+        if run.sinceClaim == .seenEmpty, page.rows.contains(where: run.rows.isAmbiguous) { run.sinceClaim = .read }
         let rows: [OutboxBatch.Row] = page.rows.map { row in
             var row = row
             row.creation?.isNew = run.sinceClaim == .seenEmpty
@@ -250,6 +253,8 @@ package final class OutboxReader {
                 counts.rows += 1
             }
         }
+        let repeated = batch.rows.filter { $0.progress.isDone && exchange(&$0.progress.isRepeat, with: false) }
+        if !repeated.isEmpty { report(.rowsRepeated(ids: repeated.map(\.row.key.id))) }
         // A page that only waits for a claim or a step limit is read again, and says nothing about the cluster's speed.
         if batch.delay != .routine || run.lookAhead.isPassing {
             run.pageSize.notePage(of: batch.rows.count, took: api.now - start)

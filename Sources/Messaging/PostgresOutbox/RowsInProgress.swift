@@ -22,10 +22,19 @@ struct RowsInProgress {
         var progress = OutboxBatch.Progress()
         if let known = entries[row.key.id] {
             let isMigrated = known.creation.flatMap { row.creation?.isMigration(of: $0) } ?? false
-            if isMigrated || known.key == row.key && !known.progress.isDone { progress = known.progress }
+            if isMigrated ? !isAmbiguous(row) : known.key == row.key && !known.progress.isDone {
+                progress = known.progress
+                if isMigrated, progress.isDone { progress.isRepeat = true }
+            }
         }
         entries[row.key.id] = Entry(key: row.key, creation: row.creation, progress: progress)
         return progress
+    }
+
+    /// Whether the row may or may not be one that this reader knows. All its steps are then sent, and the partitions,
+    /// which know whether the earlier row was published, decide.
+    func isAmbiguous(_ row: OutboxRow) -> Bool {
+        entries[row.key.id]?.creation.flatMap { row.creation?.isAmbiguous(with: $0) } ?? false
     }
 
     /// Called when the cluster reaches feature level 6. Reopens the finished steps for which a partition keeps an
@@ -38,14 +47,8 @@ struct RowsInProgress {
     mutating func note(_ page: OutboxPage, afterDeleting keys: [OutboxRowKey]) {
         for key in keys where !page.undeleted.contains(key.id) {
             guard let known = entries[key.id], known.key == key else { continue }
-            let old = known.creation?.columns
-            let new = page.columns
-            // Forget the row only if no migration has happened since it was read. Comparing `old == new` would not
-            // work, because the field `OutboxColumns.createdAtVersion` is filled in only for rows, and is 0 for the
-            // page.
-            if old?.table == new?.table, old?.types == new?.types, old?.revision == new?.revision {
-                entries[key.id] = nil
-            }
+            // Forget the row only if no migration has happened since it was read.
+            if known.creation?.columns == page.columns { entries[key.id] = nil }
         }
         entries = entries.filter { $0.key >= page.lowestID ?? .max }
     }

@@ -95,18 +95,9 @@ package struct OutboxExchanges {
         // `facts[5]` lists the columns' types, and `facts[6]` their revisions (see `OutboxColumns`). Both lists begin
         // with the column `created_at`.
         let versions = facts[5...].flatMap { $0.split(separator: ",").prefix(1) }
-        let ofType = UInt32(truncatingIfNeeded: OutboxSQL.hash(versions.prefix(1).joined()))
-        let ofRevision = UInt32(truncatingIfNeeded: OutboxSQL.hash(versions.joined(separator: ",")))
+        columns.createdAtVersion = UInt32(truncatingIfNeeded: OutboxSQL.hash(versions.joined(separator: ",")))
         page.columns = columns
         for index in page.rows.indices {
-            // A row that is read again must not be published twice, so partitions compare it with the rows that they
-            // have published (`OutboxCreation.isSameRow`). A migration can shift `created_at` by a time zone, so that
-            // comparison tolerates such a shift if `createdAtVersion` has changed. But if times are in whole seconds,
-            // two different rows can be a time zone apart by chance, and the second would be dropped as a repeat. For
-            // such times, the version therefore covers only the column's type, and not its revision, which even a GRANT
-            // changes.
-            let isWhole = page.rows[index].creation?.microseconds.isMultiple(of: 1_000_000) == true
-            columns.createdAtVersion = isWhole ? ofType : ofRevision
             page.rows[index].creation?.columns = columns
             page.rows[index].fit(into: request.payloadLimit, isJSONB: facts[2] == "t")
         }

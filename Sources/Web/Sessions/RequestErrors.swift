@@ -102,6 +102,12 @@ extension PublishOutcome {
             )
         case .changeRefused(let reason, let number): reason.clientError(number)
         case .deferred(let reason): ClientError(code: 100, message: reason.text, isTemporary: true)
+        case .ambiguousRow:
+            ClientError(
+                code: 107,
+                message: "may be published already: before created_at was migrated, a row had the same id and payload, "
+                    + "and ids may have been reused since. Insert this row again only if it is a new one"
+            )
         case .appended, .duplicate, .duplicateUnknownOffset, .scheduled, .removed, .unmet, .stream, .copied,
             .erasureFinished:
             .badRequest

@@ -202,6 +202,7 @@ def migrated_rows(shop: Shop) -> None:
         shop.sql("DROP FUNCTION refuse")
         shop.await_empty()
     same(messages(shop, "orders"), list(range(len(MIGRATIONS))))
+    same(messages(shop, FAILED), [])
 
 
 def migrated_rows_at_level_5(shop: Shop) -> None:
@@ -276,6 +277,43 @@ def restarted_identity_in_a_migration(shop: Shop) -> None:
     allow_deletes()
     shop.await_empty()
     same(messages(shop, "orders"), [1, 1, 1])
+
+
+def ambiguous_rows(shop: Shop) -> None:
+    """A new row that is inserted before a migration, a time zone after the old one, may as well be the old one."""
+    insert = """INSERT INTO vencejo_outbox VALUES (DEFAULT, 'publish', '{"channel":"orders","data":%d}', 0, '%s')"""
+    restart = "TRUNCATE vencejo_outbox RESTART IDENTITY"
+    shop.open()
+    for number, column in enumerate(("timestamp", "timestamptz"), start=1):
+        allow_deletes = shop.refuse_deletes()
+        shop.sql(f"{restart}; {insert % (number, '2026-01-01 10:00:00.5')}")
+        shop.await_messages("orders", list(range(1, number + 1)))
+        changes_reader = number == 2
+        if changes_reader:
+            shop.kill()
+        migration = f"ALTER TABLE vencejo_outbox ALTER created_at TYPE {column}"
+        shop.sql(f"{restart}; {insert % (number, '2026-01-01 11:00:00.5')}; {migration}")
+        allow_deletes()
+        shop.sql("DROP FUNCTION refuse")
+        if changes_reader:
+            shop.start()
+        shop.await_empty()
+    same(messages(shop, "orders"), [1, 2])
+    records = messages(shop, FAILED)
+    same([json.loads(record["payload"])["data"] for record in records], [1, 2])
+    assert all("may be published already" in record["reason"] for record in records), records
+
+
+def shifted_whole_seconds(shop: Shop) -> None:
+    """A migration that keeps the column's type moves a time in whole seconds."""
+    shop.open()
+    allow_deletes = shop.refuse_deletes()
+    shop.sql("""INSERT INTO vencejo_outbox VALUES (1, 'publish', '{"channel":"orders","data":1}', 0, '2026-01-01')""")
+    shop.await_messages("orders", [1])
+    shop.sql("ALTER TABLE vencejo_outbox ALTER created_at TYPE timestamptz USING created_at + interval '2 hours'")
+    allow_deletes()
+    shop.await_empty()
+    same((messages(shop, "orders"), len(messages(shop, FAILED))), ([1], 1))
 
 
 def failed_rows_in_a_migration(shop: Shop) -> None:
@@ -680,7 +718,8 @@ if __name__ == "__main__":
     drills += [without_trigger, migrated_rows, migrations_under_traffic, reader_without_outbox, oversized_row]
     drills += [renamed_columns, migrated_rows_at_level_5, migrated_rows_after_an_upgrade, reused_id_after_a_migration]
     drills += [restarted_identity_in_a_migration, failed_rows_in_a_migration, view, unanswered_statement]
-    drills += [unlogged_partition, restarted_identity_behind_a_view, erased_failed_rows]
+    drills += [unlogged_partition, restarted_identity_behind_a_view, erased_failed_rows, ambiguous_rows]
+    drills += [shifted_whole_seconds]
     main(
         {"manual": (manual, lambda: Page("web/postgres-outbox.md"))}
         | {drill.__name__: (drill, Region) for drill in (redis_mode, no_library)}

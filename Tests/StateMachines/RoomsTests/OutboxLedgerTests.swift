@@ -107,11 +107,13 @@ extension Partition {
         var partition = try Partition(tail: 0)
         try partition.claim(1)
         let time: Int64 = 1_700_000_000_250_000
-        let before = OutboxCreation(microseconds: time, columns: OutboxColumns(table: 1, types: 1, revision: 1))
+        var before = OutboxCreation(microseconds: time, columns: OutboxColumns(table: 1, types: 1, revision: 1))
+        before.columns.sequenceFile = 1
         _ = try partition.step(1, row: 1, batch: 1, creation: before)
         partition.state = try PartitionState(partition: PartitionID(3), snapshot: partition.state.encodeSnapshot())
         var changed = OutboxColumns(table: columns[0], types: columns[1], revision: columns[2])
         changed.createdAtVersion = 1
+        changed.sequenceFile = 1
         let after = OutboxCreation(microseconds: time + shift, columns: changed)
         for batch in 2...3 as ClosedRange<UInt64> {
             _ = try partition.step(1, row: 1, digest: 9, batch: batch, creation: after)
@@ -170,6 +172,31 @@ extension Partition {
         #expect(isSameRow(fraction: 1234) { _ in }, "SET LOGGED gives the sequence a new file too")
         #expect(isSameRow { $0.sequenceOptions = 1 }, "ALTER SEQUENCE")
         #expect(!isSameRow { $0.table = 2 }, "a restore")
+    }
+
+    /// Each case is the sequence's file before and after the migration, and whether the IDs are known to be unique.
+    @Test(arguments: [(1, 1, true), (1, 2, false), (0, 0, false)] as [(UInt32, UInt32, Bool)])
+    func `a row whose time has moved is taken for a published one only if IDs are unique`(
+        before: UInt32,
+        after: UInt32,
+        isUnique: Bool
+    ) throws {
+        var partition = try Partition(tail: 0)
+        try partition.claim(1)
+        var creation = OutboxCreation(microseconds: 1234, columns: OutboxColumns(table: 1, types: 1, revision: 1))
+        creation.step = 1
+        creation.columns.sequenceFile = before
+        _ = try partition.step(1, row: 1, batch: 1, creation: creation)
+        creation.columns.types = 2
+        creation.columns.createdAtVersion = 1
+        creation.columns.sequenceFile = after
+        creation.microseconds += 3_600_000_000
+        let first = Position(epoch: partition.head("a").epoch, offset: 1)
+        for batch in 2...3 as ClosedRange<UInt64> {
+            let outcome = try partition.step(1, row: 1, digest: 9, batch: batch, creation: creation)
+            #expect(outcome == (isUnique ? .duplicate(first) : .ambiguousRow))
+            partition.state = try PartitionState(partition: PartitionID(3), snapshot: partition.state.encodeSnapshot())
+        }
     }
 
     @Test(arguments: [0, 1] as [UInt64])

@@ -114,6 +114,9 @@ final class NodeOutbox: @unchecked Sendable {
             guard let unwritten = delayLine.take(at: now) else { return }
             events.append(kind: "outbox", "\(subject) is delayed: \(reason)")
             logger.warning("\(subject) is delayed", metadata: ["reason": "\(reason)", "since_last": "\(unwritten)"])
+        case .rowsRepeated(let ids):
+            let list = ids.map(String.init).joined(separator: ",")
+            logger.notice("\(subject) skips rows that it has already published", metadata: ["ids": "\(list)"])
         case .rowFailed(let id, let reason):
             guard let unwritten = rowLine.take(at: now) else { return }
             logger.warning(

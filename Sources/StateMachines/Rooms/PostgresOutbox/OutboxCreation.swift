@@ -12,10 +12,6 @@ package struct OutboxColumns: Equatable, Sendable {
     package var revision: UInt64
     /// A hash of the type and the revision of `created_at`. If it has changed, a migration may have moved the rows'
     /// times, so a row may match a published one although their times are a time zone apart.
-    ///
-    /// Unlike the other fields, this one is computed for each row. For a row whose time is in whole seconds, the hash
-    /// covers only the type. Two such rows can be a time zone apart by chance, and even a `GRANT` changes the revision,
-    /// so including the revision could make a new row pass for a published one.
     package var createdAtVersion: UInt32 = 0
     /// These two describe the sequence that generates the row IDs: a hash of its options, such as its type, and the
     /// number of its data file (`pg_relation_filenode`). Both are 0 if there is no sequence.
@@ -92,6 +88,17 @@ package struct OutboxCreation: Equatable, Sendable {
         if precision == OutboxCreation.second, new.hasRestartedIDs(since: old) { return shift < precision }
         let rest = shift % OutboxCreation.zoneStep
         return shift < OutboxCreation.zoneSpan + precision && min(rest, OutboxCreation.zoneStep - rest) < precision
+    }
+
+    /// Whether `self` may be a migration of `earlier`, but may equally be a new row with the same ID and payload. Such
+    /// a row is neither published nor skipped, but reported as failed, so that a person can decide.
+    package func isAmbiguous(with earlier: OutboxCreation) -> Bool {
+        guard microseconds != earlier.microseconds, isMigration(of: earlier) else { return false }
+        // An ID names one row only as long as one unchanged sequence hands out the IDs.
+        if columns.sequenceFile == 0 || columns.sequenceFile != earlier.columns.sequenceFile { return true }
+        // If all types are the same, the migration may be a mere `GRANT`, and times in whole seconds can be a time zone
+        // apart by chance.
+        return columns.types == earlier.columns.types && microseconds.magnitude.isMultiple(of: OutboxCreation.second)
     }
 
     func encode(into writer: inout ByteWriter) {

@@ -44,8 +44,10 @@ struct OutboxLedger: Sendable {
         func outcome(of receipt: OutboxReceipt, _ creation: OutboxCreation?) -> PublishOutcome? {
             guard let creation else { return receipts[receipt] }
             let earlier = creations[Step(row: receipt.id, number: creation.step)]
-            let outcome =
-                receipts[receipt] ?? earlier.flatMap { creation.isSameRow(as: $0.creation) ? $0.outcome : nil }
+            var outcome = receipts[receipt]
+            if outcome == nil, let earlier, creation.isSameRow(as: earlier.creation) {
+                outcome = creation.isAmbiguous(with: earlier.creation) ? .ambiguousRow : earlier.outcome
+            }
             // A reader that sends the creation tries again after these refusals.
             if case .appended? = outcome { return outcome }
             return creation.step == 0 || outcome == .changeRefused(.tooManyErasures) ? nil : outcome

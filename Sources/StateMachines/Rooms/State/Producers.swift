@@ -41,6 +41,9 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
     case copied(applied: LogIndex, byStandby: LogIndex)
     /// See `ErasureLedger`. Since feature level 6.
     case erasureFinished
+    /// A row of a PostgreSQL outbox was not published, because it may be a repeat (`OutboxCreation.isAmbiguous`). Since
+    /// feature level 6.
+    case ambiguousRow
 
     /// A condition that does not hold is no refusal, and a `StreamReceipt` has its own verdict.
     @inlinable package var isRefusal: Bool {
@@ -95,6 +98,7 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
             writer.write(UInt8(16))
             writer.writeVarints(applied, byStandby)
         case .erasureFinished: writer.write(UInt8(17))
+        case .ambiguousRow: writer.write(UInt8(18))
         }
     }
 
@@ -123,6 +127,7 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
             self = .deferred(reason)
         case 16: self = .copied(applied: try reader.readVarint(), byStandby: try reader.readVarint())
         case 17: self = .erasureFinished
+        case 18: self = .ambiguousRow
         default: throw .unknown(field: "publish outcome", value: UInt64(tag))
         }
     }

@@ -29,6 +29,8 @@ extension RealProcesses {
                 "failed_rows_in_a_migration",
                 "view",
                 "restarted_identity_behind_a_view",
+                "ambiguous_rows",
+                "shifted_whole_seconds",
                 "unlogged_partition"
             )
         }

@@ -66,6 +66,8 @@ final class OutboxWriter: Client {
     /// The committed messages of each room, and the number of committed rows that can never be published.
     private var expected: [String: Set<UInt64>] = [:]
     private var badRows = 0
+    /// How often a row has been in the table when a migration rewrote the sequence. Each time, it may be reported.
+    private var ambiguousRows = 0
 
     override var isIdle: Bool { openTransactions == 0 }
     override var state: String { table.first.map { "the outbox has \(table.count) rows, from \($0.key.id) on" } ?? "" }
@@ -77,6 +79,7 @@ final class OutboxWriter: Client {
         settings.waitsForStandby = random.chance(1, in: 2)
         self.settings = settings
         self.random = random
+        columns.sequenceFile = 1
         super.init(simulation)
     }
 
@@ -125,10 +128,15 @@ final class OutboxWriter: Client {
         after(random.around(.milliseconds(60))) { [unowned self] in step() }
     }
 
-    /// Changes the type of `created_at`, which moves it to another time zone, and changes every digest.
+    /// Changes the type of `created_at`, which moves it to another time zone, and changes every digest. Some
+    /// migrations also give the sequence a new file, as a restart of the IDs does.
     private func migrate() {
         (columns.types, columns.revision) = (columns.types + 1, columns.revision + 1)
         columns.createdAtVersion += 1
+        if random.chance(1, in: 4) {
+            columns.sequenceFile += 1
+            ambiguousRows += table.count
+        }
         let shift: Int64 = columns.types.isMultiple(of: 2) ? 3_600_000_000 : -3_600_000_000
         for row in table.indices {
             table[row].key.digest = Array(SimulatedLoop.digest(table[row].key.digest).prefix(16))
@@ -220,7 +228,7 @@ final class OutboxWriter: Client {
         simulation.examineLogs()
         for room in OutboxWriter.rooms { checkMessages(of: room, isComplete: mustDrain) }
         let reports = simulation.messages.messages(of: settings.failedRoom).count
-        if reports > badRows || mustDrain && reports < badRows {
+        if reports > badRows + ambiguousRows || mustDrain && reports < badRows {
             simulation.fail("the outbox has reported \(reports) failed rows of \(badRows)")
         }
         if mustDrain, !expected.isEmpty { simulation.sometimes.note(.outboxExact) }
