@@ -34,9 +34,9 @@ package struct SegmentBuilder {
 
     package mutating func append(_ entry: Entry) {
         invariant(entry.index == next, "a segment holds consecutive entries", "\(entry.index) instead of \(next)")
-        // Reading an entry means reading its whole block, so a large entry does not take a block beyond its target.
-        let isLarge = entry.data.count >= SegmentBlock.targetLength / 2
-        if isLarge, blockCount > 0, block.count + entry.data.count > SegmentBlock.targetLength { closeBlock() }
+        // Reading an entry means reading its whole block, so a large entry shares its block with little else.
+        let large = SegmentBlock.targetLength / 4
+        if entry.data.count >= large, block.count >= large { closeBlock() }
         if blockCount == 0 { blockFirst = entry.index }
         if footer.termStarts.last?.term != entry.term {
             footer.termStarts.append(TermStart(index: entry.index, term: entry.term))

@@ -24,7 +24,7 @@ package struct SpillRecord: Sendable {
     /// kept small, because reading one message means reading its whole record from the log, and changing one means
     /// scanning its `SpillBlock`.
     static let messagesMax = 64
-    static let bytesMax = 32 << 10
+    static let bytesMax = 20 << 10
 
     package let room: RoomName
     let epoch: UInt64
