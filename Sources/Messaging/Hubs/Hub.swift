@@ -517,10 +517,12 @@ package final class Hub {
         case .erase(let room, let scope, let epoch):
             // Live subscribers of an editable room expect to be told. Those of other rooms expect no changes.
             guard case .messages(let offsets) = scope, policy(for: room).edits != nil else { break }
+            var terms = ChangeTerms(epoch: epoch)
+            if featureLevel >= FeatureLevel.moderation { terms.version = ChangeTerms.versionOfErasure }
             for offset in offsets {
                 var body = MessageBody(removingMessage: offset)
                 body.change?.editor = .backend
-                change(.nobody, PublishCommand(room, changing: body, ChangeTerms(epoch: epoch), by: Author(.backend)))
+                change(.nobody, PublishCommand(room, changing: body, terms, by: Author(.backend)))
             }
         case .clear(let room), .clearTable(let room): guard stores(room) else { return refuse(.notStored) }
         case .schedule(let room, var message, let delay):

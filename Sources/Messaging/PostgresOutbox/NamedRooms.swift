@@ -14,13 +14,27 @@ struct NamedRooms {
     /// Each room once, in the order of the payload.
     private(set) var rooms: [RoomName] = []
     private var known: Set<RoomName> = []
+    /// The number of names that were read, including repeated ones.
+    private var names = 0
+    /// The number of members with names that the reading has entered and not left. Only an error leaves any open.
+    private var openMembers = 0
+    private var hasMissedName = false
+
+    /// False if the call may have been meant for other rooms too. That includes a call that names no room, because its
+    /// `channel` may be misspelled.
+    var isComplete: Bool { names > 0 && openMembers == 0 && !hasMissedName }
 
     init(in row: OutboxRow) {
-        for text in [row.payload, NamedRooms.lastMembers(in: row.tail)] where rooms.isEmpty {
-            text.withUnsafeBytes { raw in
-                var scanner = JSONScanner(raw, depthLimit: .max)
-                try? readCall(&scanner, isInBatch: false)
-            }
+        // A truncated payload always ends in an error, and its last members are in the tail.
+        if !read(row.payload), !row.isTruncated { hasMissedName = true }
+        if names == 0 { _ = read(NamedRooms.lastMembers(in: row.tail)) }
+    }
+
+    /// Returns false unless the text is one whole JSON value.
+    private mutating func read(_ text: [UInt8]) -> Bool {
+        text.withUnsafeBytes { raw in
+            var scanner = JSONScanner(raw, depthLimit: .max)
+            return (try? readCall(&scanner, isInBatch: false)) != nil && (try? scanner.expectEnd()) != nil
         }
     }
 
@@ -29,27 +43,40 @@ struct NamedRooms {
         while let name = try scanner.nextMember() {
             switch String(decoding: scanner.text(name), as: UTF8.self).lowercased() {
             case "channel", "channels":
+                openMembers += 1
                 if try scanner.peek() == UInt8(ascii: "[") {
                     try scanner.enterArray()
                     while try scanner.nextElement() { try readRoom(&scanner) }
                 } else {
                     try readRoom(&scanner)
                 }
+                openMembers -= 1
             case "commands" where !isInBatch:
                 guard try NamedRooms.enter("[", &scanner) else { continue }
-                // Each command is an object that maps a method's name to its call.
-                while try scanner.nextElement() {
-                    guard try NamedRooms.enter("{", &scanner) else { continue }
-                    while try scanner.nextMember() != nil { try readCall(&scanner, isInBatch: true) }
-                }
+                openMembers += 1
+                while try scanner.nextElement() { try readCommand(&scanner) }
+                openMembers -= 1
             default: _ = try scanner.value()
             }
         }
     }
 
+    /// Reads one command of a batch, which is an object that maps a method's name to its call.
+    private mutating func readCommand(_ scanner: inout JSONScanner) throws(JSONError) {
+        let earlierNames = names
+        if try NamedRooms.enter("{", &scanner) {
+            while try scanner.nextMember() != nil { try readCall(&scanner, isInBatch: true) }
+        }
+        if names == earlierNames { hasMissedName = true }
+    }
+
     private mutating func readRoom(_ scanner: inout JSONScanner) throws(JSONError) {
         let value = try scanner.value()
-        guard value.kind == .string, rooms.count < NamedRooms.countMax else { return }
+        guard value.kind == .string, rooms.count < NamedRooms.countMax else {
+            hasMissedName = true
+            return
+        }
+        names += 1
         let room = RoomName(Array(scanner.text(value)))
         if room.count <= NamedRooms.nameBytesMax, known.insert(room).inserted { rooms.append(room) }
     }

@@ -258,13 +258,15 @@ final class OutboxBatch {
         }
     }
 
-    /// The places that a failed row's report copies content from. Nil if the row names no room.
+    /// The places that a failed row's report copies content from. Nil if its content is meant for no room.
     private static func origin(ofReporting row: Row) -> MessageOrigin? {
         var sources = row.progress.sources.sorted { $0.key < $1.key }.map(\.value)
         // A row that is not a valid call has no steps.
         if sources.isEmpty {
-            sources = NamedRooms(in: row.row).rooms.map {
-                MessageOrigin.Source(room: $0, position: MessageOrigin.Source.notStored)
+            let named = NamedRooms(in: row.row)
+            sources = named.rooms.map { MessageOrigin.Source(room: $0, position: MessageOrigin.Source.notStored) }
+            if row.progress.steps.isEmpty, !named.isComplete, !row.row.payload.isEmpty {
+                sources.append(.anyRoom)
             }
         }
         return sources.isEmpty ? nil : MessageOrigin(sources: sources)

@@ -169,6 +169,12 @@ package struct RestoredLogs<D: Disk>: Sendable {
         for record in records {
             var scope = record.scope
             if case .messages = scope { scope = .messages(rooms.offsets(erasedBy: record)) }
+            // This state may refuse a single offset that a later one has accepted. It ignores 0 among several.
+            if case .messages(let offsets) = scope, offsets.count == 1,
+                rooms.outcome(ofErasing: scope, in: record.room, epoch: 0).isRefusal
+            {
+                scope = .messages([0] + offsets)
+            }
             result.append(.erase(record.room, scope, epoch: 0))
         }
         let users = ErasureFilter(records.filter(\.isOfUser))

@@ -69,7 +69,7 @@ package struct ErasureJob {
         for outbox in configuration.postgresOutboxes {
             summary.notChecked.append(
                 "PostgreSQL outbox \(outbox.name): its table, and the failed rows in \(outbox.failedRoom) "
-                    + "whose room cannot be read, or that are from below feature level 6"
+                    + "that are from below feature level 6"
             )
         }
         var sweep = ErasureSweep(partitions: partitions, isDryRun: isDryRun) { partition, found in

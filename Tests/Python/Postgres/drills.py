@@ -395,6 +395,19 @@ def erased_failed_rows(shop: Shop) -> None:
     shop.run("vencejo", "erase", "--room", "desk", "--all")
     same([row["id"] for row in messages(shop, FAILED) if row], [2, 13, 14])
 
+    # The room of these rows cannot be read, so their records go with any room.
+    commands = [{"publish": {"channel": "other", "data": data}} for data in (1, "x" * 2_000_000)]
+    misspelled = {"chanel": "desk", "data": 1}
+    shop.insert(("publish", misspelled), ("publish", json.dumps(mention)), ("batch", {"commands": commands}))
+    shop.insert(("batch", {"commands": [commands[0], {"publish": misspelled}], "x": 1}))
+    shop.insert(("broadcast", {"channels": [*map(str, range(17_000)), "desk"], "data": 1}))
+    shop.sql("ALTER TABLE vencejo_outbox ALTER payload TYPE text")
+    shop.sql("""INSERT INTO vencejo_outbox VALUES (DEFAULT, 'publish', '{"channels":["other"],"data":x}')""")
+    shop.await_empty()
+    same(sum(1 for row in messages(shop, FAILED) if row), 9)
+    shop.run("vencejo", "erase", "--room", "desk", "--all")
+    same([row["id"] for row in messages(shop, FAILED) if row], [2, 13, 14])
+
 
 def unanswered_statement(shop: Shop) -> None:
     """The trigger stands in for work that outlasts the server's own timeout, unless rows are tried one by one."""

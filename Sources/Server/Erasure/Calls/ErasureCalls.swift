@@ -85,7 +85,9 @@ package struct ErasureCalls: Sendable {
         }
         var answer = ErasureAnswer()
         if operation == "preview", let subject {
-            answer.epochs = state.epochs(of: subject.room).map { EpochText.of($0) }.joined(separator: ",")
+            answer.epochs = state.epochs(of: subject.room, reachedBy: subject.scope).map { EpochText.of($0) }.joined(
+                separator: ","
+            )
             return result(state.outcome(ofErasing: subject.scope, in: subject.room, epoch: epoch), answer)
         }
         if operation == "search" || operation == "letters" {

@@ -34,7 +34,9 @@ struct ErasedLetters: Sendable {
             }
             for record in known {
                 if case .messages(let some) = record.scope {
-                    offsets[record.room, default: [:]][record.epochs, default: []].append(contentsOf: some)
+                    for offset in some {
+                        offsets[record.room, default: [:]][record.epochs(at: offset), default: []].append(offset)
+                    }
                 } else {
                     records.append(record)
                 }

@@ -26,7 +26,8 @@ struct FoldedMessage: Sendable {
     /// The layout of a message's flags byte in snapshots and spill records. Its lowest two bits hold `editor`.
     private enum Flag {
         static let retagged: UInt8 = 4
-        static let contentShift: UInt8 = 3
+        static let earlierChanges: UInt8 = 8
+        static let contentShift: UInt8 = 4
     }
 
     /// The largest body that is spilled. A change to a spilled message shares its log entry with a copy of the body
@@ -44,6 +45,9 @@ struct FoldedMessage: Sendable {
     private(set) var editor: MessageChange.Editor?
     /// Whether any change has replaced the message's tags.
     private(set) var wasRetagged = false
+    /// Whether the data or the tags may still have content from a change before the latest one. False if the latest
+    /// change was made below feature level 6.
+    private var hasEarlierChanges = false
     /// Whether the latest change was an append. The owner avoids spilling a large message that is still growing. Not
     /// replicated, because only the owner chooses what to spill.
     private(set) var isGrowing = false
@@ -68,6 +72,12 @@ struct FoldedMessage: Sendable {
     }
 
     var isChanged: Bool { version != offset }
+    var keepsEarlierChanges: Bool {
+        switch content {
+        case .resident, .spilled, .oversized: hasEarlierChanges
+        case .removed, .erased, .lost: false
+        }
+    }
     var isLost: Bool { if case .lost = content { true } else { false } }
     var isOversized: Bool { if case .oversized = content { true } else { false } }
     var body: [UInt8]? { if case .resident(let body) = content { body } else { nil } }
@@ -157,9 +167,12 @@ struct FoldedMessage: Sendable {
     /// - Parameter piece: the decoded body of `publication`, which is the change.
     mutating func apply(_ piece: MessageBody, of publication: Publication) {
         assert(place == nil, "a change needs the body in memory")
+        editor = piece.change?.editor
+        let keepsData = isChanged && piece.change?.kind == .append
+        let keepsTags = wasRetagged && piece.change?.replacesTags != true
+        hasEarlierChanges = editor != nil && (keepsData || keepsTags)
         version = publication.offset
         time = publication.timestamp
-        editor = piece.change?.editor
         isGrowing = piece.change?.kind == .append
         if piece.change?.replacesTags == true { wasRetagged = true }
         guard var body else { return }
@@ -230,7 +243,17 @@ struct FoldedMessage: Sendable {
 
     // MARK: Encoding
 
-    private var flags: UInt8 { (editor?.rawValue ?? 0) | (wasRetagged ? Flag.retagged : 0) }
+    private var flags: UInt8 {
+        get {
+            let retagged: UInt8 = wasRetagged ? Flag.retagged : 0
+            return (editor?.rawValue ?? 0) | retagged | (hasEarlierChanges ? Flag.earlierChanges : 0)
+        }
+        set {
+            editor = MessageChange.Editor(rawValue: newValue & 3)
+            wasRetagged = newValue & Flag.retagged != 0
+            hasEarlierChanges = newValue & Flag.earlierChanges != 0
+        }
+    }
 
     /// Encodes the message for a snapshot. Messages in a `SpillBlock` use `pack` instead.
     func encode(into writer: inout ByteWriter, format: UInt8) {
@@ -256,14 +279,14 @@ struct FoldedMessage: Sendable {
         timestamp = try reader.readVarint()
         let body = try reader.readBytes(limit: reader.remaining, "folded message")
         var sender = UserKey.unknown
+        var flags: UInt8 = 0
         if format >= PartitionFormat.editor {
-            let flags = try reader.readByte()
-            editor = MessageChange.Editor(rawValue: flags & 3)
-            wasRetagged = flags & Flag.retagged != 0
+            flags = try reader.readByte()
             sender = UserKey(rawValue: try reader.readVarint())
         }
         content =
             body.isEmpty ? .removed(sender: sender) : MessageBody.isTombstone(body[...]) ? .erased : .resident(body)
+        self.flags = flags
     }
 
     /// The reference values of a `SpillBlock` or a `SpillRecord`. To save space, each message stores its version and
@@ -307,8 +330,6 @@ struct FoldedMessage: Sendable {
         time = base.time &+ (try reader.readVarint())
         timestamp = time &- (try reader.readVarint())
         let flags = try reader.readByte()
-        editor = MessageChange.Editor(rawValue: flags & 3)
-        wasRetagged = flags & Flag.retagged != 0
         switch flags >> Flag.contentShift {
         case 0:
             let size = try reader.readCount(limit: reader.remaining, "spilled message")
@@ -324,6 +345,7 @@ struct FoldedMessage: Sendable {
         case 5: content = .oversized(size: try reader.readCount(limit: Int(Int32.max), "oversized message"))
         default: throw .unknown(field: "content of a spilled message", value: UInt64(flags))
         }
+        self.flags = flags
     }
 }
 

@@ -57,9 +57,23 @@ struct FoldedRoom: Sendable {
         return .missing(offset > gone ? .notAMessage : .expired)
     }
 
-    /// Whether an offset that the room has had is known to be that of a change.
-    func isChange(at offset: UInt64) -> Bool {
-        offset > knownAbove && self[offset] == nil && !departed.contains(offset)
+    /// Refuses to erase a change by its own offset, because its content would stay in its message.
+    ///
+    /// - Parameter offset: one that the room has had.
+    /// - Parameter isInHistory: whether the room's history still has that offset.
+    func refusal(ofErasing offset: UInt64, isInHistory: Bool) -> PublishOutcome? {
+        guard self[offset] == nil, !departed.contains(offset) else { return nil }
+        if offset > knownAbove { return .changeRefused(.notAMessage) }
+        if offset > floor, isInHistory {
+            guard let unfolded else { return .changeRefused(.notAMessage) }
+            // The replay has yet to fold the later offsets, and will take an erased change for a removal.
+            return offset < unfolded.lowerBound ? .changeRefused(.loading) : nil
+        }
+        // The offset has expired, and the room does not know what it was. Its content can only be in a message that was
+        // published before it and changed since.
+        let earlier = messages(in: .offsets, from: 0).lazy.prefix { $0.offset < offset }
+        let holder = earlier.first { $0.version == offset || $0.version > offset && $0.keepsEarlierChanges }
+        return holder.map { .changeRefused($0.version == offset ? .notAMessage : .mayBeChange, number: $0.offset) }
     }
 
     // MARK: Changing

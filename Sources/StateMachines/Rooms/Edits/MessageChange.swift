@@ -81,6 +81,10 @@ package struct MessageChange: Equatable, Sendable {
 
 /// What a change expects of its room and its message. 0 accepts any value. Since feature level 5.
 package struct ChangeTerms: Equatable, Sendable {
+    /// The `version` of the removal that tells subscribers of an erasure. It accepts any version and, like the erasure,
+    /// also the former epoch in which the message was published. Since feature level 6.
+    package static let versionOfErasure = UInt64.max
+
     package var epoch: UInt64
     package var version: UInt64
 
@@ -122,6 +126,9 @@ package enum ChangeRefusal: UInt8, Sendable {
     case tagsFromClient, tagsUnsupported
     /// The owner could not read the message from the log in time. Since feature level 6.
     case loading
+    /// An erasure names an expired offset that may have been a change to a retained message, whose offset the outcome
+    /// has. Since feature level 6.
+    case mayBeChange
 }
 
 extension PublishCommand {

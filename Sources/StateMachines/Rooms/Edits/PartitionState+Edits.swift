@@ -21,7 +21,11 @@ extension PartitionState {
         let isFromBackend = command.author.user == .backend
         guard isFromBackend || rules.allowsSenders else { return .changeRefused(.backendsOnly) }
         let end = head(of: command.room)
-        guard terms.epoch == 0 || terms.epoch == end.epoch else { return .changeRefused(.wrongEpoch) }
+        let isOfErasure = terms.version == ChangeTerms.versionOfErasure && change.editor != nil
+        if terms.epoch != 0, terms.epoch != end.epoch {
+            guard isOfErasure, epochs(of: command.room, reachedBy: .messages([change.message])).contains(terms.epoch)
+            else { return .changeRefused(.wrongEpoch) }
+        }
         guard change.message > 0, change.message < end.next else { return .changeRefused(.unknown) }
         // An expired stream loses its messages with the next append.
         guard let slot = roomIndex[command.room], rooms[slot].streamExpiry > now, let room = folds[slot] else {
@@ -42,7 +46,7 @@ extension PartitionState {
             }
             return message.refusal(
                 of: piece,
-                expected: terms.version,
+                expected: isOfErasure ? 0 : terms.version,
                 isFromBackend: isFromBackend,
                 maxBytes: Int(rules.maxBytes),
                 now: now

@@ -27,10 +27,14 @@ package struct ErasedOrigins: Sendable {
                 users[user] = max(users[user] ?? 0, record.before)
                 continue
             }
+            if record.scope == .room {
+                let latest = max(rooms[MessageOrigin.Source.anyRoom.room]?.lastRoomErasure ?? 0, record.before)
+                rooms[MessageOrigin.Source.anyRoom.room] = Room(lastRoomErasure: latest)
+            }
             var room = rooms.removeValue(forKey: record.room) ?? Room()
             if record.scope == .room { room.lastRoomErasure = max(room.lastRoomErasure, record.before) }
             for offset in record.offsets {
-                room.epochs[offset, default: []].formUnion(record.epochs)
+                room.epochs[offset, default: []].formUnion(record.epochs(at: offset))
                 room.lastOffsetErasure = max(room.lastOffsetErasure, record.before)
             }
             rooms[record.room] = room

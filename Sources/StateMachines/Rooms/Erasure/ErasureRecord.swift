@@ -68,6 +68,12 @@ package struct ErasureRecord: Equatable, Sendable {
     package var isOfUser: Bool { if case .user = scope { true } else { false } }
     var offsets: [UInt64] { if case .messages(let offsets) = scope { offsets } else { [] } }
 
+    /// The `epochs` without the former ones that ended before this offset. A message with such an epoch and this offset
+    /// was lost in a restore or a forced promotion, and is not the message that was erased.
+    package func epochs(at offset: UInt64) -> [UInt64] {
+        epochs.filter { epoch in !lineage.ends.contains { $0.epoch == epoch && $0.offset < offset } }
+    }
+
     /// About its size in memory and in a snapshot.
     var weight: Int {
         let words: Int = epochs.count + offsets.count + 2 * lineage.ends.count
@@ -106,11 +112,11 @@ package struct ErasureRecord: Equatable, Sendable {
             return UserKey(user: name) == user
         case .messages(let offsets):
             guard origin == room, let id = copy.text("id"), let dash = id.firstIndex(of: UInt8(ascii: "-")),
-                let epoch = EpochText.parse(id[..<dash]), epochs.contains(epoch),
+                let epoch = EpochText.parse(id[..<dash]),
                 let digits = copy.object("change")?.valueText("message") ?? copy.valueText("offset"),
                 let offset = UInt64(String(decoding: digits, as: UTF8.self))
             else { return false }
-            return offsets.contains(offset)
+            return offsets.contains(offset) && epochs(at: offset).contains(epoch)
         }
     }
 

@@ -15,10 +15,13 @@ package struct MessageOrigin: Equatable, Sendable {
         /// The `position` of content that may be stored in `room` at an offset that was not known when the copy was
         /// made: for example, the message was only scheduled, or its publish ended without a definite outcome.
         package static let unknown = Position(epoch: 0, offset: .max)
+        /// Content that is not stored, and whose room is not known, such as an outbox row with a syntax error. The
+        /// erasure of any whole room includes it.
+        package static let anyRoom = Source(room: RoomName([UInt8]()), position: notStored)
 
         package let room: RoomName
-        /// The position of the original message, even if the copied content is from a later change to that message. The
-        /// epoch is 0 if it is not known.
+        /// The position of the original message. A copy of a later change to that message has a source for each of
+        /// the two. The epoch is 0 if it is not known.
         package let position: Position
         /// When the content was published. Nil stands for the time of the copy itself.
         var time: Timestamp?
@@ -55,6 +58,12 @@ package struct MessageOrigin: Equatable, Sendable {
         // `origin(in:)` is not a `MessageOrigin`: it returns the epoch in the message's id, which may be a former one.
         let position = Position(epoch: publication.origin(in: epoch), offset: publication.messageOffset)
         sources.append(Source(room: room, position: position, time: publication.timestamp))
+        // A change can be erased by its own offset once it has expired, because the partition then takes it for a
+        // message.
+        if publication.offset != position.offset {
+            let own = Position(epoch: position.epoch, offset: publication.offset)
+            sources.append(Source(room: room, position: own, time: publication.timestamp))
+        }
         if let user = body.senderName.map({ UserKey(user: $0) }), !users.contains(user) { users.append(user) }
     }
 

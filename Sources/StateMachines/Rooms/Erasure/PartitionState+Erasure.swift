@@ -8,6 +8,12 @@ extension PartitionState {
     /// The room's epoch, and the former ones of its messages.
     package func epochs(of room: RoomName) -> [UInt64] { [head(of: room).epoch] + lineage(of: room).ends.map(\.epoch) }
 
+    /// The room's `epochs`, without those that ended before the messages that an erasure names.
+    package func epochs(of room: RoomName, reachedBy scope: ErasureScope) -> [UInt64] {
+        let record = makeRecord(scope, in: room)
+        return record.epochs(at: record.offsets.min() ?? 0)
+    }
+
     /// Returns a refusal, or `removed` with the number of messages that an erasure would remove.
     ///
     /// - Parameter epoch: one of the room's `epochs`, or 0 for any.
@@ -21,8 +27,9 @@ extension PartitionState {
         }
         if case .messages(let offsets) = scope, offsets.count == 1 {
             guard offsets[0] > 0, offsets[0] <= last else { return .changeRefused(.unknown) }
-            if let slot = roomIndex[room], folds[slot]?.isChange(at: offsets[0]) == true {
-                return .changeRefused(.notAMessage)
+            let folded = roomIndex[room].flatMap { folds[$0] }
+            if let refusal = folded?.refusal(ofErasing: offsets[0], isInHistory: offsets[0] >= end.first) {
+                return refusal
             }
         }
         guard erasures.hasSpace(for: record, isFromSearch: scope.isFromSearch) || erasures.has(record) else {

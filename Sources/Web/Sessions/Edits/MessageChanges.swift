@@ -21,7 +21,8 @@ extension PublishRequest {
             body.change?.replacesTags = true
             body.tags = tags
         }
-        let terms = ChangeTerms(epoch: target.epoch.expected, version: target.version)
+        let version = min(target.version, ChangeTerms.versionOfErasure - 1)
+        let terms = ChangeTerms(epoch: target.epoch.expected, version: version)
         var command = PublishCommand(RoomName(channel), changing: body, terms, by: author)
         guard !idempotencyKey.isEmpty else { return command }
         // The key of the message, or of another kind of change, must not make this a duplicate. A digest always fits.
@@ -103,6 +104,13 @@ extension ChangeRefusal {
         case .loading: return error(111, "loading", "try again: the room's earlier messages are still being loaded")
         case .notAMessage:
             return error(107, "not_a_message", "not a message: this is the offset of a change; use that of its message")
+        case .mayBeChange:
+            return error(
+                107,
+                "may_be_change",
+                "may be a change: this offset has expired, and message \(number) may still have its content. Erase "
+                    + "that message, or replace its data and tags with message_edit, and then repeat this call"
+            )
         case .removed: return error(107, "removed", "message removed: it cannot be changed any more")
         case .erased: return error(107, "erased", "message erased: it cannot be changed any more")
         case .tooManyErasures:

@@ -65,6 +65,11 @@ extension Partition {
         return page
     }
 
+    mutating func setEditable(_ isEditable: Bool, count: UInt64 = 0) throws {
+        let policy = NamespacePolicy(retentionCount: count, edits: isEditable ? EditRules() : nil)
+        try entry { $0.configure(NamespaceTable([policy]), epochSeed: 1) }
+    }
+
     mutating func adoptSpilling() throws { try entry { $0.adopt(format: PartitionFormat.spill) } }
 
     mutating func spill(bytes: Int = .max) throws {

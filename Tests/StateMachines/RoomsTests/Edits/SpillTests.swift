@@ -12,11 +12,6 @@ import Testing
         return partition
     }
 
-    private func setEditable(_ isEditable: Bool, _ partition: inout Partition, count: UInt64 = 0) throws {
-        let policy = NamespacePolicy(retentionCount: count, edits: isEditable ? EditRules() : nil)
-        try partition.entry { $0.configure(NamespaceTable([policy]), epochSeed: 1) }
-    }
-
     private func erase(_ offset: UInt64, _ partition: inout Partition) throws {
         _ = try partition.send(RoomOperation.erase(room, .messages([offset]), epoch: 0).encoded())
     }
@@ -145,7 +140,7 @@ import Testing
         try partition.restart()
         #expect(try sizes() == [5 << 20, 1] && partition.state.residentFoldedBytes == 0)
         try partition.change(.append, 1, "b", isJSON: false)
-        for isEditable in [false, true] { try setEditable(isEditable, &partition) }
+        for isEditable in [false, true] { try partition.setEditable(isEditable) }
         try partition.replay()
         try partition.restart()
         #expect(try sizes() == [5 << 20 + 1, 1])
@@ -160,7 +155,7 @@ import Testing
     func earlier() throws {
         var partition = try Partition()
         for number in 1...7 { try partition.post(Partition.message("'\(number)'")) }
-        try setEditable(true, &partition)
+        try partition.setEditable(true)
         try partition.post(Partition.message("'8'"))
         try partition.adoptSpilling()
         #expect(try partition.change(.append, 2, "'x'") == .changeRefused(.loading))
@@ -192,7 +187,7 @@ import Testing
             }
         }
         let expected = try partition.folded(.versions)
-        for isEditable in [false, true] { try setEditable(isEditable, &partition) }
+        for isEditable in [false, true] { try partition.setEditable(isEditable) }
         try partition.replay(pageSize: 7, records: 3)
         try partition.replay(pageSize: 100)
         #expect(try partition.folded(.versions) == expected)
@@ -203,7 +198,7 @@ import Testing
         var partition = try spilling(count: 3)
         for text in ["'a'", "'b'"] { try partition.post(Partition.message(text)) }
         for offset in [UInt64(2), 1] { try partition.change(.append, offset, "'x'") }
-        for isEditable in [false, true] { try setEditable(isEditable, &partition, count: 3) }
+        for isEditable in [false, true] { try partition.setEditable(isEditable, count: 3) }
         try partition.replay()
         #expect(try partition.folded() == ["2 'bx' folded 2 v3"])
         #expect(try partition.folded(.versions).last == "4 null remove 1 v4")
@@ -215,7 +210,7 @@ import Testing
         var partition = try Partition()
         try partition.post(Partition.message("'secret'"))
         try partition.adoptSpilling()
-        try setEditable(true, &partition)
+        try partition.setEditable(true)
         let begun = FoldReplay(room, in: &partition.state)
         var replay = try #require(begun)
         let page = try partition.history()
@@ -235,7 +230,7 @@ import Testing
         for message in [Partition.message("1"), tagged] { try partition.post(message) }
         let history = try partition.history()
         #expect(partition.state.unambiguous(history, in: room) == history)
-        try setEditable(true, &partition)
+        try partition.setEditable(true)
         #expect(
             try partition.state.unambiguous(history, in: room).map(Partition.describe) == ["1 1", "2 2 folded 2 v2"]
         )

@@ -282,6 +282,61 @@ extension Partition {
         #expect(try partition.erase(.messages([3])) == .removed(1))
     }
 
+    /// Each case is the kind of the last change to message 1, its new tags, and whether offset 2 is still part of it.
+    @Test(
+        arguments: [(.append, "{}", true), (.edit, nil, true), (.edit, "{}", false), (.remove, nil, false)]
+            as [(MessageChange.Kind, String?, Bool)],
+        [false, true]
+    )
+    func `a forgotten offset is refused while a message may have its content`(
+        last: (kind: MessageChange.Kind, tags: String?, isRefused: Bool),
+        spills: Bool
+    ) throws {
+        var partition = try Partition.editing(count: 3)
+        try partition.adoptSpilling()
+        try partition.post(Partition.message("'a'"))
+        try partition.change(.append, 1, "'secret'", isOfLevel6: true, newTags: "{'name':'secret'}")
+        for _ in 0..<300 {
+            try partition.post(Partition.message("'other'"))
+            try partition.change(.append, 1, "'.'", isOfLevel6: true)
+        }
+        try partition.change(last.kind, 1, last.kind == .remove ? "null" : "'b'", isOfLevel6: true, newTags: last.tags)
+        if spills { try partition.spill() }
+        try partition.restart()
+        let expected: PublishOutcome = last.isRefused ? .changeRefused(.mayBeChange, number: 1) : .removed(1)
+        #expect(try partition.erase(.messages([2])) == expected)
+        #expect(try partition.erase(.messages([1])) == .removed(1))
+        #expect(try partition.erase(.messages([3])) == .removed(1))
+    }
+
+    @Test func `the offset of a change is refused after its room was folded from the history`() throws {
+        var partition = try Partition.editing()
+        try partition.adoptSpilling()
+        try partition.post(Partition.message("'a'"))
+        try partition.change(.append, 1, "'b'", isOfLevel6: true)
+        try partition.post(Partition.message("'other'"))
+        try partition.setEditable(false)
+        try partition.setEditable(true)
+        try partition.replay(pageSize: 2, records: 1)
+        #expect(try partition.erase(.messages([2])) == refused(.loading))
+        try partition.replay()
+        #expect(try partition.erase(.messages([2])) == refused(.notAMessage))
+        #expect(try partition.erase(.messages([3])) == .removed(1))
+    }
+
+    @Test func `only an erasure's removal may name the former epoch of its message`() throws {
+        var partition = try Partition.editing()
+        try partition.post(Partition.message("'old'"))
+        var terms = ChangeTerms(epoch: partition.head("a").epoch)
+        try partition.entry { $0.recover(epochSeed: 77) }
+        try partition.post(Partition.message("'new'"))
+        #expect(try partition.change(.remove, 1, terms: terms, isOfLevel6: true) == refused(.wrongEpoch))
+        terms.version = ChangeTerms.versionOfErasure
+        #expect(try partition.change(.remove, 2, terms: terms, isOfLevel6: true) == refused(.wrongEpoch))
+        try partition.change(.remove, 1, terms: terms, isOfLevel6: true)
+        #expect(try partition.folded() == ["1 null remove 1 v3", "2 'new'"])
+    }
+
     @Test("a copy that went on in a former epoch keeps its own message at an erased offset")
     func divergedCopy() throws {
         var partition = try Partition(level: FeatureLevel.edits)
@@ -298,6 +353,12 @@ extension Partition {
         #expect(later.offsets(erasedBy: record) == [5, 7])
         let filter = ErasureFilter([record])
         let former = copy.head("a").epoch
+        func reachesCopy(of offset: UInt64) -> Bool {
+            let origin = MessageOrigin(sources: [.init(room: room, position: Position(epoch: former, offset: offset))])
+            return ErasedOrigins([record]).covers(origin, copiedAt: 1)
+        }
+        #expect(reachesCopy(of: 5))
+        #expect(!reachesCopy(of: 7), "it is the dead letter of a lost message")
         #expect(filter.messages(of: room, in: copy.state).unknownBefore == partition.now + 1)
         #expect(filter.messages(of: room, in: later).unknownBefore == 0)
         #expect(later.outcome(ofErasing: .messages([5]), in: room, epoch: former) == .removed(1))

@@ -57,6 +57,7 @@ import Testing
         var edit = Partition.message("1")
         edit.change = MessageChange(.edit, of: 1)
         #expect(reaches(copy(of: edit), .messages([1])))
+        #expect(reaches(copy(of: edit), .messages([2])), "the edit's own offset")
         #expect(copy(of: MessageBody(removingMessage: 1)).origin == nil)
     }
 
@@ -70,6 +71,17 @@ import Testing
         #expect(!reaches(copy(at: MessageOrigin.Source.unknown, time: 15), .messages([4])))
         #expect(!reaches(copy(at: MessageOrigin.Source.notStored, time: 5), .messages([4])))
         #expect(reaches(copy(at: MessageOrigin.Source.notStored, time: 5), .room))
+    }
+
+    @Test func `content for an unknown room goes with any room that is erased later`() {
+        let origin = MessageOrigin(sources: [.anyRoom])
+        func reaches(_ scope: ErasureScope, at time: Timestamp) -> Bool {
+            let record = ErasureRecord(room: RoomName("b"), scope: scope, epochs: [7], before: time)
+            return ErasedOrigins([record]).covers(origin, copiedAt: 5)
+        }
+        #expect(reaches(.room, at: 10))
+        #expect(!reaches(.room, at: 5))
+        #expect(!reaches(.messages([1]), at: 10))
     }
 
     @Test func `a partition remembers the rooms that have had copies`() throws {
