@@ -14,6 +14,8 @@ package struct OutboxRefusal: Error, Sendable {
     let isTimeout: Bool
     let isDiskFull: Bool
     let isErasureLimit: Bool
+    /// The step may have taken effect before, as part of a row that cannot be told from this one.
+    let isAmbiguous: Bool
 
     package init(_ reason: String, isTemporary: Bool, cause: RequestError? = nil) {
         self.reason = reason
@@ -28,6 +30,7 @@ package struct OutboxRefusal: Error, Sendable {
         isTimeout = cause == .timeout
         isDiskFull = cause == .diskFull
         isErasureLimit = cause == .refused(.changeRefused(.tooManyErasures))
+        isAmbiguous = cause == .refused(.ambiguousRow)
     }
 
     /// The reader's own refusal of a step that a later batch will try again.

@@ -28,7 +28,7 @@ final class OutboxBatch {
         fileprivate(set) var failure: String?
         /// By step: where its content was stored. A failed row's report quotes that content and names these places as
         /// its origin, so that an erasure finds the report too.
-        fileprivate var sources: [Int: MessageOrigin.Source] = [:]
+        fileprivate var sources: [Int: [MessageOrigin.Source]] = [:]
         fileprivate var report = Step.open
         /// `failedRoom` has refused the report. Below feature level 6, the partition would answer every retry with that
         /// refusal from its receipt, so retries are sent without one.
@@ -145,7 +145,7 @@ final class OutboxBatch {
                 // A duplicate of a row that is known to be new comes from the application's own idempotency key.
                 if case .success(.duplicate?) = answer, row.row.creation?.isNew != true { row.progress.isRepeat = true }
                 if row.progress.failure != nil || row.progress.steps.count > 1 {
-                    row.progress.sources[index] = step.source(after: answer)
+                    row.progress.sources[index] = step.sources(after: answer)
                 }
                 row.progress.steps[index] = .decided(hasReceipt: hasReceipt)
                 row.progress.openSteps -= 1
@@ -260,7 +260,7 @@ final class OutboxBatch {
 
     /// The places that a failed row's report copies content from. Nil if its content is meant for no room.
     private static func origin(ofReporting row: Row) -> MessageOrigin? {
-        var sources = row.progress.sources.sorted { $0.key < $1.key }.map(\.value)
+        var sources = row.progress.sources.sorted { $0.key < $1.key }.flatMap(\.value)
         // A row that is not a valid call has no steps.
         if sources.isEmpty {
             let named = NamedRooms(in: row.row)
@@ -274,15 +274,17 @@ final class OutboxBatch {
 }
 
 extension OutboxStep {
-    /// Where the step's content was stored. Nil unless the step writes to a room.
-    fileprivate func source(after answer: OutboxAnswer) -> MessageOrigin.Source? {
+    /// Where the step's content was stored, and the message that the step changes. Empty unless it writes to a room.
+    fileprivate func sources(after answer: OutboxAnswer) -> [MessageOrigin.Source] {
+        guard let room else { return [] }
         var position = MessageOrigin.Source.notStored
         switch answer {
         case .success(.appended(let stored)?), .success(.duplicate(let stored)?): position = stored
         case .success(.scheduled?), .success(.duplicateUnknownOffset?): position = MessageOrigin.Source.unknown
+        case .failure(let refusal) where refusal.isAmbiguous: position = MessageOrigin.Source.unknown
         case .success, .failure: break
         }
-        if changedMessage > 0 { position.offset = changedMessage }
-        return room.map { MessageOrigin.Source(room: $0, position: position) }
+        let changed = changedMessage > 0 ? [Position(epoch: position.epoch, offset: changedMessage)] : []
+        return ([position] + changed).map { MessageOrigin.Source(room: room, position: $0) }
     }
 }

@@ -148,7 +148,13 @@ package struct RestoredLogs<D: Disk>: Sendable {
         guard !ledger.lacksRecords(after: rooms) else { throw refusal }
         let (term, relay) = (RestoredCluster.firstTerm(after: cut) - 1, RelayID(rawValue: SplitMix64.mix(cut.time)))
         var entries: [Entry] = []
-        for operation in try operations(for: ledger.records(after: rooms), in: rooms) {
+        for planned in try operations(for: ledger.records(after: rooms), in: rooms) {
+            guard let operation = rooms.acceptedForm(ofLaterErasure: planned) else {
+                throw RestoreRefusal(
+                    "an offset of \(planned.room) was erased later, and may be an edit of a message at that time: name "
+                        + "only the backups up to that time, and erase that message afterwards"
+                )
+            }
             let number = UInt64(entries.count) + 1
             var batch = RoomEntryWriter(timestamp: rooms.now)
             batch.publish(relay: relay, sequence: number, acknowledgedBelow: number, command: operation.encoded()[...])
@@ -169,12 +175,6 @@ package struct RestoredLogs<D: Disk>: Sendable {
         for record in records {
             var scope = record.scope
             if case .messages = scope { scope = .messages(rooms.offsets(erasedBy: record)) }
-            // This state may refuse a single offset that a later one has accepted. It ignores 0 among several.
-            if case .messages(let offsets) = scope, offsets.count == 1,
-                rooms.outcome(ofErasing: scope, in: record.room, epoch: 0).isRefusal
-            {
-                scope = .messages([0] + offsets)
-            }
             result.append(.erase(record.room, scope, epoch: 0))
         }
         let users = ErasureFilter(records.filter(\.isOfUser))

@@ -302,6 +302,8 @@ def ambiguous_rows(shop: Shop) -> None:
     records = messages(shop, FAILED)
     same([json.loads(record["payload"])["data"] for record in records], [1, 2])
     assert all("may be published already" in record["reason"] for record in records), records
+    shop.run("vencejo", "erase", "--room", "orders", "--offset", "2")
+    assert not messages(shop, FAILED)[1], "the record may be a copy of the erased message"
 
 
 def shifted_whole_seconds(shop: Shop) -> None:

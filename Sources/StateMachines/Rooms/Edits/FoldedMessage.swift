@@ -72,12 +72,6 @@ struct FoldedMessage: Sendable {
     }
 
     var isChanged: Bool { version != offset }
-    var keepsEarlierChanges: Bool {
-        switch content {
-        case .resident, .spilled, .oversized: hasEarlierChanges
-        case .removed, .erased, .lost: false
-        }
-    }
     var isLost: Bool { if case .lost = content { true } else { false } }
     var isOversized: Bool { if case .oversized = content { true } else { false } }
     var body: [UInt8]? { if case .resident(let body) = content { body } else { nil } }
@@ -100,6 +94,14 @@ struct FoldedMessage: Sendable {
         var message = self
         if size > FoldedMessage.spilledBytesMax { message.content = .oversized(size: size) }
         return message
+    }
+
+    /// Whether the message may still have the content of a change at this offset, which is after its own.
+    func mayHave(changeAt offset: UInt64) -> Bool {
+        switch content {
+        case .resident, .spilled, .oversized: version == offset || version > offset && hasEarlierChanges
+        case .removed, .erased, .lost: false
+        }
     }
 
     // MARK: Changing

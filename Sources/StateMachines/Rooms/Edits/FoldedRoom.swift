@@ -66,14 +66,20 @@ struct FoldedRoom: Sendable {
         if offset > knownAbove { return .changeRefused(.notAMessage) }
         if offset > floor, isInHistory {
             guard let unfolded else { return .changeRefused(.notAMessage) }
-            // The replay has yet to fold the later offsets, and will take an erased change for a removal.
-            return offset < unfolded.lowerBound ? .changeRefused(.loading) : nil
+            // The replay takes an erased change for a removal, but it does not fold a message that is already here.
+            let mustWait = offset < unfolded.lowerBound || message(mayHaveChangeAt: offset) != nil
+            return mustWait ? .changeRefused(.loading) : nil
         }
-        // The offset has expired, and the room does not know what it was. Its content can only be in a message that was
-        // published before it and changed since.
-        let earlier = messages(in: .offsets, from: 0).lazy.prefix { $0.offset < offset }
-        let holder = earlier.first { $0.version == offset || $0.version > offset && $0.keepsEarlierChanges }
-        return holder.map { .changeRefused($0.version == offset ? .notAMessage : .mayBeChange, number: $0.offset) }
+        // The offset has expired, and the room does not know what it was.
+        return message(mayHaveChangeAt: offset).map {
+            .changeRefused($0.version == offset ? .notAMessage : .mayBeChange, number: $0.offset)
+        }
+    }
+
+    /// The first message that may still have the content of a change at this offset.
+    func message(mayHaveChangeAt offset: UInt64) -> FoldedMessage? {
+        guard min(resident.lowestOffset ?? .max, spilled.lowestChangedOffset ?? .max) < offset else { return nil }
+        return messages(in: .offsets, from: 0).lazy.prefix { $0.offset < offset }.first { $0.mayHave(changeAt: offset) }
     }
 
     // MARK: Changing

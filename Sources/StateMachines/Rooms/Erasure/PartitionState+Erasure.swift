@@ -29,7 +29,8 @@ extension PartitionState {
             guard offsets[0] > 0, offsets[0] <= last else { return .changeRefused(.unknown) }
             let folded = roomIndex[room].flatMap { folds[$0] }
             if let refusal = folded?.refusal(ofErasing: offsets[0], isInHistory: offsets[0] >= end.first) {
-                return refusal
+                // Callers repeat an accepted erasure to learn whether it is complete.
+                if refusal == .changeRefused(.notAMessage) || !erasures.has(record) { return refusal }
             }
         }
         guard erasures.hasSpace(for: record, isFromSearch: scope.isFromSearch) || erasures.has(record) else {
@@ -59,6 +60,17 @@ extension PartitionState {
             keyExpiries.set(slot, to: 0)
         }
         return result
+    }
+
+    /// A restored state may refuse to erase a single offset, although a later state has erased it. Returns the erasure
+    /// in a form that this state accepts, or nil if the erased content may then stay in a folded message.
+    package func acceptedForm(ofLaterErasure operation: RoomOperation) -> RoomOperation? {
+        guard case .erase(let room, .messages(let offsets), _) = operation, offsets.count == 1,
+            outcome(ofErasing: .messages(offsets), in: room, epoch: 0).isRefusal
+        else { return operation }
+        guard roomIndex[room].flatMap({ folds[$0] })?.message(mayHaveChangeAt: offsets[0]) == nil else { return nil }
+        // Several offsets are not checked one by one, and no message has offset 0.
+        return .erase(room, .messages([0] + offsets), epoch: 0)
     }
 
     mutating func advanceErasures(to stage: ErasureLedger.Stage, upTo mark: ErasureLedger.Mark) -> PublishOutcome {

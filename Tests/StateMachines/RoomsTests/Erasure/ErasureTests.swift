@@ -305,6 +305,8 @@ extension Partition {
         try partition.restart()
         let expected: PublishOutcome = last.isRefused ? .changeRefused(.mayBeChange, number: 1) : .removed(1)
         #expect(try partition.erase(.messages([2])) == expected)
+        for _ in 0..<2 { try partition.change(.append, 1, "'.'", isOfLevel6: true) }
+        #expect(try partition.erase(.messages([2])) == expected, "a repeated call gets the same answer")
         #expect(try partition.erase(.messages([1])) == .removed(1))
         #expect(try partition.erase(.messages([3])) == .removed(1))
     }
@@ -322,6 +324,18 @@ extension Partition {
         try partition.replay()
         #expect(try partition.erase(.messages([2])) == refused(.notAMessage))
         #expect(try partition.erase(.messages([3])) == .removed(1))
+    }
+
+    @Test func `a restore erases an edit by its own offset only if no message has its text`() throws {
+        var partition = try Partition.editing()
+        try partition.post(Partition.message("'a'"))
+        try partition.change(.edit, 1, "'secret'", isOfLevel6: true)
+        let erasure = RoomOperation.erase(room, .messages([2]), epoch: 0)
+        #expect(partition.state.acceptedForm(ofLaterErasure: erasure) == nil)
+        try partition.change(.edit, 1, "'b'", isOfLevel6: true)
+        let accepted = try #require(partition.state.acceptedForm(ofLaterErasure: erasure))
+        #expect(try partition.send(accepted.encoded()) == .removed(1))
+        #expect(try partition.folded() == ["1 'b' folded 1 v3"])
     }
 
     @Test func `only an erasure's removal may name the former epoch of its message`() throws {
