@@ -33,6 +33,8 @@ package struct RunningConfiguration: Sendable {
     private func obstacle(to wanted: ClusterConfiguration, of new: ClusterConfiguration) -> String? {
         if current.auth.knowsUsers, !wanted.auth.knowsUsers { return "they remove the last means of authentication" }
         if new.auth.knowsUsers, !wanted.auth.knowsUsers { return "they rely on authentication that is not on yet" }
+        // An environment variable such as `VENCEJO_NAMESPACE_0_…` selects its table by position in the file. If the new
+        // file has another table at that position, the variable would override that table's settings instead.
         for (table, target) in atStart.variableTargets.sorted(by: { $0.key < $1.key })
         where new.variableTargets[table] != target && Self.applicationTables.contains(where: table.hasPrefix) {
             return "the variables \(SettingVariables.name(table))_… would apply to another table: add new tables last"

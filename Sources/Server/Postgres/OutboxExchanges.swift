@@ -7,9 +7,10 @@ import Rooms
 /// Runs the SQL for one reader of a PostgreSQL outbox table. Each *exchange* with the database takes an
 /// `OutboxRequest`, deletes the rows that the reader is done with, and returns the next rows as an `OutboxPage`.
 package struct OutboxExchanges {
-    /// For how long exchanges *isolate* rows after a single row may have caused trouble. They then convert rows one by
-    /// one, and delete them one by one if some are locked (`OutboxSQL.Options.isolatesRows`). That is slower, but a row
-    /// that is locked or cannot be converted no longer fails the whole exchange.
+    /// For how long exchanges *isolate* rows after a single row may have caused trouble. The database then converts
+    /// the rows to UTF-8 text one by one, and deletes them one by one if some are locked
+    /// (`OutboxSQL.Options.isolatesRows`). That is slower, but a row that is locked or cannot be converted no longer
+    /// fails the whole exchange.
     private static let isolation = Interval.seconds(60)
     /// How often an exchange also searches `pg_stat_activity` for another reader of the table.
     private static let searchInterval = Interval.seconds(5)
@@ -125,7 +126,10 @@ package struct OutboxExchanges {
 }
 
 extension OutboxRow {
-    /// How much of the end of a truncated payload is kept in `tail`: enough for the 1,000 rooms of a broadcast.
+    /// How much of the end of a truncated payload is kept in `tail`: enough for the 1,000 room names of a broadcast.
+    ///
+    /// The record of a failed row lists the rooms that the row was meant for, so that erasing one of them also erases
+    /// the record. If the payload names its rooms after a large `data`, `NamedRooms` finds them only in the tail.
     static let tailBytes = 320 << 10
 
     /// Cuts the payload to `limit` bytes. If it is truncated, here or by the database, its end is kept in `tail`.

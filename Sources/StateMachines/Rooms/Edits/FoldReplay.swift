@@ -4,6 +4,9 @@ import Primitives
 /// their messages. The caller reads the history from `next` on, passes each page to `consume`, and writes the returned
 /// records to the log. Since feature level 6.
 ///
+/// A `FoldedRoom` lacks the messages from before the room became editable, and those that it has dropped at an earlier
+/// feature level. That range of the history is the room's *unfolded* offsets.
+///
 /// The history is read twice. The first pass finds each message's *version*, the offset of its last change, so that the
 /// second can put a message into a record as soon as that change is applied. A new owner starts over, but skips the
 /// versions that the room already has.
@@ -61,7 +64,8 @@ package struct FoldReplay: Sendable {
         var records: [SpillRecord] = []
         var (messages, bytes): ([FoldedMessage], Int) = ([], 0)
         for publication in wanted {
-            // Skip what the room already has, such as a message whose latest change lies beyond the unfolded offsets.
+            // Skip what the room already has. For example, if a message's latest change comes after the unfolded
+            // offsets, the room has a newer version than the one that is folded here.
             guard let whole = fold(publication), whole.version >= unfolded.lowerBound,
                 !state.hasFolded(whole.offset, in: room)
             else { continue }

@@ -6,6 +6,8 @@ import JSON
 package enum FollowJob {
     /// Returns whether the export ended without a failure, with the cluster and `target` equal. SIGINT and SIGTERM tell
     /// the export to finish.
+    ///
+    /// - Parameter replaces: accept a target that already has keys or function libraries of its own (`--replace`).
     package static func run(from endpoints: [RedisEndpoint], to target: RedisEndpoint, replaces: Bool, isJSON: Bool)
         async -> Bool
     {

@@ -105,7 +105,8 @@ struct SessionHeartbeat {
         }
         if session.pings.next <= now {
             session.pings.next = now + profile.pingInterval
-            // Without an `idleCode`, the client cannot send anything, as on `/sse`, so no pong is expected.
+            // `idleCode` is the close code for a silent client. It is nil if the protocol gives the client no way to
+            // send anything, as on `/sse`, and then no pong is expected.
             if session.idleCode != nil {
                 session.pings.pongDeadline = min(session.pings.pongDeadline, now + profile.pingTimeout)
             }
