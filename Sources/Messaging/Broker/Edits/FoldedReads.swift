@@ -106,9 +106,9 @@ final class FoldedReads {
             loads -= 1
             defer { while loads < FoldedReads.loadsMax, let next = awaitingLog.popFirst() { restart(next) } }
             guard owner.isServing, owner.term == term, let entries else { return }
-            // The page is outdated if, during the log read, the state or its epochs were replaced
-            // (`CopyState.resetAt`), an erasure may have reached the room, or the first wanted entry was dropped from
-            // the log.
+            // The page is outdated if, during the log read, an erasure may have reached the room, the first wanted
+            // entry was dropped from the log, or `copy.resetAt` has changed. `copy` tracks replication between regions:
+            // a standby's state is replaced by the primary's snapshot, and a promotion can start new epochs.
             let isOutdated = owner.withState {
                 $0.copy.resetAt != resetAt || $0.erasures.mayConcern(reply.room, after: reply.erasures)
                     || first < $0.logFloor && entries.first?.index != first

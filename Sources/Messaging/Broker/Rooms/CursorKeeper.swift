@@ -4,7 +4,8 @@ import Raft
 import Rooms
 
 /// The partition owner's side of *cursors*, the stored positions of named consumers. It writes cursor updates into the
-/// log, sends the relay (`CursorRelay`) a *receipt* once its updates are applied, and adds cursors to read replies.
+/// log, sends a relay (`CursorRelay`) a *receipt* once that relay's updates are applied, and adds cursors to read
+/// replies.
 final class CursorKeeper {
     /// `RoomOwner` holds this keeper, and so outlives it.
     private unowned let owner: RoomOwner

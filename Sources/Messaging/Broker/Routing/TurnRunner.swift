@@ -68,6 +68,7 @@ final class TurnRunner {
         // Shares this shard's count of commands in flight with the other shards, and picks up theirs.
         hub.inFlight.exchange()
         appends.submit()
+        // Passes on the hub's events for client connections (`EdgeDirective`), such as replies and messages to deliver.
         guard hub.hasDirectives else { return }
         if context.output.edge.isEmpty {
             swap(&context.output.edge, &hub.directives)

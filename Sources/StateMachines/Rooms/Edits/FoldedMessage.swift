@@ -58,7 +58,8 @@ struct FoldedMessage: Sendable {
         timestamp = publication.timestamp
         version = offset
         time = timestamp
-        // The body is copied, because a slice would keep its whole log entry in memory.
+        // The marker of an erased message has the form of a change that removes it. Any other body is copied, because a
+        // slice would keep its whole log entry in memory.
         content = MessageBody.isChange(publication.body) ? .erased : .resident(Array(publication.body))
     }
 
@@ -184,8 +185,8 @@ struct FoldedMessage: Sendable {
             FoldedMessage.apply(piece, to: &body)
             content = .resident(body)
         } else if editor != nil, let message = try? MessageBody(decoding: body[...]) {
-            // If a publish hook may have replaced the user's name in the payload, only the message's origin has the
-            // true sender (`senderFromOrigin`).
+            // Some messages from `/ws` name their user only in the payload, where `senderName` finds it. If a publish
+            // hook may have replaced that name, the body also has a `MessageOrigin` with the true user.
             let user = message.senderFromOrigin ?? message.senderName.map { UserKey(user: $0) }
             content = .removed(sender: user ?? .unknown)
         }
