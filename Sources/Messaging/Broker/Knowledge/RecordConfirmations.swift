@@ -5,9 +5,9 @@ import Primitives
 package struct RecordSpread: Equatable, Sendable {
     /// The names of the members that may not have applied the change.
     package var unreached: [String]
-    /// Whether all members outside `unreached` are known to have the change. Below feature level 6, members cannot be
-    /// asked, so `unreached` lists only those that are down or suspected. The change is then confirmed only if
-    /// `unreached` lists every peer.
+    /// Whether `unreached` is known to be complete, so that all other members have the change. Below feature level 6,
+    /// members cannot be asked, and `unreached` lists only those that are down or suspected. Any other peer may lack
+    /// the change too, so the list is then known to be complete only if it already names every peer.
     package var isConfirmed: Bool
 }
 

@@ -8,6 +8,10 @@ import Rooms
 /// Replicas apply a *change* (an edit, append or removal of an earlier message) without reading the disk. If that
 /// message is *spilled*, so that its body is only in the log, the change waits until the owner has read the body, and
 /// the new entry carries both. The later commands of the same relay wait behind the change.
+///
+/// A change also needs its message to be *folded*: kept with all its earlier changes applied. Older messages may not be
+/// folded yet, for example if their room has only just become editable. The owner then folds them from the room's
+/// history (`FoldReplay`) and writes the results to the log as records, and the change waits for its message's record.
 final class CommandIntake {
     private struct Waiting {
         let message: PublishStream
@@ -81,7 +85,8 @@ final class CommandIntake {
     }
 
     /// Calls `action` at once, and once more for each relay that has waiting commands, as soon as the last of those
-    /// commands is gathered.
+    /// commands is gathered. The owner uses this to note the last entry that can hold a command of an ended run: each
+    /// call moves that mark forward, and after the last call, it covers all commands that are waiting now.
     func afterWaitingCommands(_ action: @escaping () -> Void) {
         action()
         for row in queues.indices { queues[row][queues[row].count - 1].whenGathered = action }

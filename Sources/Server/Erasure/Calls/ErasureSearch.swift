@@ -12,8 +12,8 @@ struct ErasureSearch: Sendable {
     enum Goal: Sendable {
         /// The messages of the user that the filter names.
         case messages(ErasureFilter)
-        /// All dead letters and other copies in the partition. The caller picks those to erase, because their originals
-        /// may have been erased in other partitions.
+        /// All dead letters and other copies in the partition. A copy has to be erased if its original was, but the
+        /// original may be in another partition. So the caller decides, since it has the erasures of all partitions.
         case letters(DeadLetterRooms)
     }
 
@@ -52,8 +52,9 @@ struct ErasureSearch: Sendable {
     /// A page ends after about this time, or with about this many bytes.
     private static let pageTime = Interval.milliseconds(500)
     private static let pageBytes = 64 << 10
-    /// How many of a room's oldest messages, its *sample*, are checked for dead letters, in case the room was once a
-    /// `dead_letter_room`. If the sample has none, the search for copies skips the room.
+    /// The number of messages in a room's *sample*. The room-by-room search for copies reads all of a room that is
+    /// known to get copies. Any other room may have been a `dead_letter_room` under an earlier configuration, and would
+    /// then begin with dead letters. So the search samples its oldest messages, and skips the room if none is a letter.
     private static let sample = 16
 
     /// About how much of the log is read for the sample of one room.

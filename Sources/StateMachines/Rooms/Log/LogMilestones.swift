@@ -5,9 +5,10 @@ import Primitives
 /// before an entry.
 ///
 /// An entry also gets a milestone if old messages were *moved* into it: by a `LogSweep`, which copies retained messages
-/// from the start of the log to its end, or by a takeover, which copies them from Redis mode. A sweep needs the
-/// partition's clock at the first entry that it reads, and normally takes it from a message's time. Moved messages keep
-/// their original, older times, so for their entry the milestone supplies the clock.
+/// from the start of the log to its end, or by a takeover, which copies them from Redis mode. A message's time is
+/// the partition's clock at its entry, so a sweep recomputes that clock as it reads, and needs the value at its first
+/// entry to start from. Normally, the time of a message in that entry is this value. Moved messages keep their
+/// original, older times, so for their entry the milestone supplies the clock.
 ///
 /// The log's *floor* is the oldest entry that may contain a retained message (`PartitionState.logFloor`).
 ///
