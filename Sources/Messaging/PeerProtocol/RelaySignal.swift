@@ -6,8 +6,9 @@ package enum RelaySignal: Equatable, Sendable {
     /// `RollCall`, and names the run of the relay's node.
     case registered(RunID)
     /// To a relay: send no commands or best-effort messages until `resume`, and answer with `paused`. An
-    /// `OwnerHandover` pauses the relays to empty the links before the next owner takes over. It asks more than once,
-    /// so `round` is a random number that matches each answer to its request.
+    /// `OwnerHandover` pauses the relays to empty the links before the next owner takes over. It sends `pause` twice:
+    /// first to receive all that the relays have sent, then to learn that they have received all that the owner has
+    /// sent. `round` is a random number that matches each answer to its `pause`.
     case pause(round: UInt64)
     /// To the owner: the relay has received everything that was sent before the `pause`.
     case paused(round: UInt64)

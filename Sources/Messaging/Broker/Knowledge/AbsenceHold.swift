@@ -7,8 +7,8 @@ import Rooms
 /// published after the lockout.
 ///
 /// The hold ends when `ControlCatchUp` finds that the node has the cluster's newest *records*: its Redis users and
-/// revocations. A node that cannot get them within `catchUpTimeout` goes on with those that it has, as it does without
-/// a quorum.
+/// revocations. The hold also ends after `catchUpTimeout`, for example if no majority answers. The node then serves its
+/// clients with the records that it has, as does a node that stays cut off.
 final class AbsenceHold {
     /// The hold ends early once it has this many bytes of messages, to bound its memory. Far less arrives in the time
     /// that the other nodes normally take to answer `ControlCatchUp`.

@@ -49,6 +49,8 @@ package struct DeadLetterRooms: Sendable {
             recognized
             ?? ErasureAnswer.Letter(offset: publication.messageOffset, timestamp: publication.timestamp, outline: "{}")
         letter.origin = origin
+        // An `event` has no offset, so it matches the later erasure of any message in its room. Drop the `event`
+        // if the origin has a source in that room, because the source is more precise.
         if let event = letter.event, origin.sources.contains(where: { $0.room == RoomName(event.room) }) {
             letter.event = nil
         }

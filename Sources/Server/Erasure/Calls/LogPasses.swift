@@ -2,8 +2,11 @@ import Locks
 import Primitives
 import Rooms
 
-/// Keeps the unfinished passes of `ErasureSearch` over a partition's log until their next page is requested. To know
-/// the offsets, a pass counts the messages of every room. Those counts do not fit in a cursor, so they stay here.
+/// Keeps the unfinished passes of `ErasureSearch` over a partition's log until their next page is requested.
+///
+/// Offsets are assigned only when an entry is applied, so a pass has to work out each message's offset by counting the
+/// messages of every room. Those counts do not fit in the *cursor*, the string with which the caller requests the next
+/// page (`ErasureAnswer.next`). The pass therefore stays here, and the cursor only names it.
 final class LogPasses: Sendable {
     struct Pass: Sendable {
         /// The state when the pass began.

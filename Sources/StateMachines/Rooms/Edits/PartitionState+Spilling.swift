@@ -21,7 +21,8 @@ extension PartitionState {
         case .eviction: folds.change(slot) { $0.evict(record.messages, to: index) }
         case .relocation: folds.change(slot) { $0.relocate(record.messages, to: index) }
         case .replay(let unfolded, let end, let known):
-            // `known` counts the erasures before the replay. After a later one, the record may hold erased content.
+            // `known` is the partition's number of erasures when the replay began. If the room has had an erasure since
+            // then, the record may hold erased content. The record is then ignored, and the owner replays again.
             guard !erasures.mayConcern(record.room, after: known) else { return }
             folds.change(slot) { $0.restore(record.messages, of: unfolded, upTo: end, in: index) }
             expire(slot)

@@ -3,9 +3,11 @@ import Primitives
 /// Records which messages and users a message's content comes from, so that erasure finds the message without reading
 /// its payload. Clients never see an origin. Messages have origins from feature level 6.
 ///
-/// A *copy* is a message that the cluster has made from another, such as a dead letter. Its origin has `sources`. A
-/// client's message normally has no origin, because its sender or its payload names the user. If a publish hook may
-/// have replaced that name, the message gets an origin with only the user.
+/// A *copy* is a message that the cluster has made from another, such as a dead letter. Its origin has `sources`.
+///
+/// A client's message normally needs no origin, because `MessageBody.sender` names its user. Some messages of the plain
+/// `/ws` protocol have no sender, and erasure reads the `user` field of their JSON instead. If a publish hook may have
+/// replaced that field, the message gets an origin with only the user.
 package struct MessageOrigin: Equatable, Sendable {
     /// A message whose content a copy contains.
     package struct Source: Equatable, Sendable {
@@ -58,8 +60,9 @@ package struct MessageOrigin: Equatable, Sendable {
         // `origin(in:)` is not a `MessageOrigin`: it returns the epoch in the message's id, which may be a former one.
         let position = Position(epoch: publication.origin(in: epoch), offset: publication.messageOffset)
         sources.append(Source(room: room, position: position, time: publication.timestamp))
-        // A change can be erased by its own offset once it has expired, because the partition then takes it for a
-        // message.
+        // If the publication is a change, record its own offset too. An erasure normally has to name the message that
+        // was changed. But once the change has expired, the partition may no longer know that it was a change, and then
+        // accepts an erasure of the change's offset. That erasure must reach this copy, which may outlive the change.
         if publication.offset != position.offset {
             let own = Position(epoch: position.epoch, offset: publication.offset)
             sources.append(Source(room: room, position: own, time: publication.timestamp))

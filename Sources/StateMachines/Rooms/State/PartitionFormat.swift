@@ -5,7 +5,8 @@ package enum PartitionFormat {
     static let first: UInt8 = 2
     /// From this format on, rooms can be deleted, and a `LogSweep` can move retained messages to the end of the log.
     package static let deletion: UInt8 = 3
-    /// From this format on, the positions of consumers belong to users.
+    /// From this format on, a cursor's name includes its user (`ConsumerName`), so two users who choose the same name
+    /// have separate positions. Shared cursors have no user.
     static let user: UInt8 = 4
     /// From this format on, a message keeps its id when its room starts a new epoch (`EpochLineage`), commands name
     /// their user (`Author`), and cursors have `CursorDetails`.
