@@ -31,7 +31,7 @@ package struct TracedMessage: Sendable {
     package init(_ publication: Publication, in room: RoomName, epoch: UInt64) {
         self.init(body: publication.body, in: room)
         acceptedAt = publication.timestamp
-        locate(at: Position(epoch: publication.origin(in: epoch), offset: publication.offset))
+        locate(at: Position(epoch: publication.originalEpoch(in: epoch), offset: publication.offset))
     }
 
     package mutating func locate(at position: Position) { messageID = position.messageID ?? messageID }

@@ -238,7 +238,7 @@ package struct MessageBody: Equatable, Sendable {
 
 extension Publication {
     /// The epoch in the message's id, given the room's current one.
-    package func origin(in epoch: UInt64) -> UInt64 { formerEpoch == 0 ? epoch : formerEpoch }
+    package func originalEpoch(in epoch: UInt64) -> UInt64 { formerEpoch == 0 ? epoch : formerEpoch }
 
     /// Whether the message's own time to live has passed.
     package func isStale(at now: Timestamp) -> Bool {

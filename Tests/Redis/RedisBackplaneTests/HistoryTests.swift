@@ -146,7 +146,7 @@ import Testing
         node.publish("other 8")
         var reply = try #require(node.history(from: 7))
         reply.lineage.mark(&reply.publications)
-        #expect(reply.publications.map { $0.origin(in: reply.head.epoch) == old } == [true, false])
+        #expect(reply.publications.map { $0.originalEpoch(in: reply.head.epoch) == old } == [true, false])
         for (offset, count) in [(UInt64(7), 2), (8, 0)] {
             var update = CursorUpdate(
                 room: node.room,

@@ -41,7 +41,7 @@ import Testing
         #expect(failedOver.epoch == 51 && failedOver.cursors.map(\.isOfFormerEpoch) == [true])
         var copied = [Publication(offset: failedOver.first, timestamp: 0, body: [])]
         failedOver.lineage.mark(&copied)
-        #expect(copied[0].origin(in: 51) == 50, "the messages keep their ids")
+        #expect(copied[0].originalEpoch(in: 51) == 50, "the messages keep their ids")
         var shorter = try copy(1, 5)
         let goesOn = shorter.proceed(after: Position(epoch: 50, offset: 6))
         #expect(!goesOn && shorter.beginning.epoch == 51)

@@ -155,7 +155,7 @@ extension Partition {
         try partition.restart()
         var publications = (1...7).map { Publication(offset: $0, timestamp: 0, body: []) }
         partition.state.lineage(of: room).mark(&publications)
-        #expect(publications.map { $0.origin(in: 5) } == epochs + [5])
+        #expect(publications.map { $0.originalEpoch(in: 5) } == epochs + [5])
     }
 
     @Test("the count of failed attempts only grows, and survives snapshots and new epochs")

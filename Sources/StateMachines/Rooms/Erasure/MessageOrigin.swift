@@ -57,8 +57,7 @@ package struct MessageOrigin: Equatable, Sendable {
         if publication.mayBeMarker, body.sender == nil, body.payload.elementsEqual("null".utf8) { return nil }
         self = body.origin ?? MessageOrigin()
         for row in sources.indices where sources[row].time == nil { sources[row].time = publication.timestamp }
-        // `origin(in:)` is not a `MessageOrigin`: it returns the epoch in the message's id, which may be a former one.
-        let position = Position(epoch: publication.origin(in: epoch), offset: publication.messageOffset)
+        let position = Position(epoch: publication.originalEpoch(in: epoch), offset: publication.messageOffset)
         sources.append(Source(room: room, position: position, time: publication.timestamp))
         // If the publication is a change, record its own offset too. An erasure normally has to name the message that
         // was changed. But once the change has expired, the partition may no longer know that it was a change, and then

@@ -191,7 +191,7 @@ final class ConsumerCommands: CommandHandler {
         // second dead letter.
         let consumer =
             membership.cursor.isEmpty ? session.connectionID : ConsumerName.make(membership.cursor, of: owner)
-        let digest = (Array(membership.name.bytes) + [0] + consumer).reduce(publication.origin(in: epoch)) {
+        let digest = (Array(membership.name.bytes) + [0] + consumer).reduce(publication.originalEpoch(in: epoch)) {
             SplitMix64.mix($0 &+ UInt64($1))
         }
         var body = MessageBody(payload: letter.json[...])

@@ -100,7 +100,12 @@ struct EncodedPublication {
         self.record = record
         var id: [UInt8] = []
         let isStored = record.isStored && publication.offset > 0
-        ids.append(epoch: publication.origin(in: record.epoch), offset: publication.offset, isStored: isStored, to: &id)
+        ids.append(
+            epoch: publication.originalEpoch(in: record.epoch),
+            offset: publication.offset,
+            isStored: isStored,
+            to: &id
+        )
         self.id = id
     }
 

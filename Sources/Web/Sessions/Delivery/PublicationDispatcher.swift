@@ -299,7 +299,7 @@ final class PublicationDispatcher {
         tracer?.recovered(publication, in: record, by: session)
         if record.countsDeliveries { count(in: room) { $0.delivered += 1 } }
         var id: [UInt8] = []
-        let origin = publication.origin(in: record.epoch)
+        let origin = publication.originalEpoch(in: record.epoch)
         messageIDs.append(epoch: origin, offset: publication.offset, isStored: record.isStored, to: &id)
         var outgoing = EncodedPublication.outgoing(publication, isStored: record.isStored, id: id)
         if record.isEditable { outgoing.keepBytesExact(of: publication) }
@@ -309,7 +309,12 @@ final class PublicationDispatcher {
     /// Returns a publication for a history. Histories include expired messages.
     func outgoing(_ publication: Publication, epoch: UInt64) -> OutgoingPublication {
         var id: [UInt8] = []
-        messageIDs.append(epoch: publication.origin(in: epoch), offset: publication.offset, isStored: true, to: &id)
+        messageIDs.append(
+            epoch: publication.originalEpoch(in: epoch),
+            offset: publication.offset,
+            isStored: true,
+            to: &id
+        )
         return EncodedPublication.outgoing(publication, isStored: true, id: id)
     }
 }

@@ -88,7 +88,7 @@ package final class SpanTracer: PublishObserver {
         var span = span
         span.start = publication.timestamp
         span.numbers["vencejo.subscribers"] = subscribers
-        span.locate(at: Position(epoch: publication.origin(in: epoch), offset: publication.offset))
+        span.locate(at: Position(epoch: publication.originalEpoch(in: epoch), offset: publication.offset))
         finish(span)
     }
 
