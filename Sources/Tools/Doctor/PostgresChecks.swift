@@ -29,7 +29,7 @@ struct PostgresChecks {
         guard try !connection.query(lacksZone).isEmpty else { return [] }
         let fix =
             try maySafelyMigrate(table, connection)
-            ? "Make it a timestamptz"
+            ? "Make it a timestamptz: ALTER created_at TYPE timestamptz USING created_at AT TIME ZONE 'UTC'"
             : "Leave it until a running node reports feature level 6 and no row waits, or rows can repeat"
         return [check(.warning, "created_at has no time zone, so the lag may be wrong", fix: fix)]
     }

@@ -108,13 +108,15 @@ extension Partition {
         try partition.claim(1)
         let time: Int64 = 1_700_000_000_250_000
         var before = OutboxCreation(microseconds: time, columns: OutboxColumns(table: 1, types: 1, revision: 1))
+        before.step = 1
         before.columns.sequenceFile = 1
         _ = try partition.step(1, row: 1, batch: 1, creation: before)
         partition.state = try PartitionState(partition: PartitionID(3), snapshot: partition.state.encodeSnapshot())
         var changed = OutboxColumns(table: columns[0], types: columns[1], revision: columns[2])
         changed.createdAtVersion = 1
         changed.sequenceFile = 1
-        let after = OutboxCreation(microseconds: time + shift, columns: changed)
+        var after = OutboxCreation(microseconds: time + shift, columns: changed)
+        after.step = 1
         for batch in 2...3 as ClosedRange<UInt64> {
             _ = try partition.step(1, row: 1, digest: 9, batch: batch, creation: after)
         }
@@ -174,27 +176,36 @@ extension Partition {
         #expect(!isSameRow { $0.table = 2 }, "a restore")
     }
 
-    /// Each case is the sequence's file before and after the migration, and whether the IDs are known to be unique.
-    @Test(arguments: [(1, 1, true), (1, 2, false), (0, 0, false)] as [(UInt32, UInt32, Bool)])
-    func `a row whose time has moved is taken for a published one only if IDs are unique`(
+    /// Each case is the sequence's file before and after the migration, the row's time, the new column types, and
+    /// whether the row is certain to be the published one.
+    @Test(
+        arguments: [
+            (1, 1, 1234, 2, true), (1, 2, 1234, 2, false), (0, 0, 1234, 2, false), (1, 1, 0, 2, false),
+            (1, 1, 1234, 1, false),
+        ] as [(UInt32, UInt32, Int64, UInt64, Bool)]
+    )
+    func `a row whose time has moved is skipped only if its ID and its time vouch for it`(
         before: UInt32,
         after: UInt32,
-        isUnique: Bool
+        time: Int64,
+        types: UInt64,
+        isCertain: Bool
     ) throws {
         var partition = try Partition(tail: 0)
         try partition.claim(1)
-        var creation = OutboxCreation(microseconds: 1234, columns: OutboxColumns(table: 1, types: 1, revision: 1))
+        var creation = OutboxCreation(microseconds: time, columns: OutboxColumns(table: 1, types: 1, revision: 1))
         creation.step = 1
         creation.columns.sequenceFile = before
         _ = try partition.step(1, row: 1, batch: 1, creation: creation)
-        creation.columns.types = 2
+        creation.columns.types = types
+        creation.columns.revision = 2
         creation.columns.createdAtVersion = 1
         creation.columns.sequenceFile = after
         creation.microseconds += 3_600_000_000
         let first = Position(epoch: partition.head("a").epoch, offset: 1)
         for batch in 2...3 as ClosedRange<UInt64> {
             let outcome = try partition.step(1, row: 1, digest: 9, batch: batch, creation: creation)
-            #expect(outcome == (isUnique ? .duplicate(first) : .ambiguousRow))
+            #expect(outcome == (isCertain ? .duplicate(first) : .ambiguousRow))
             partition.state = try PartitionState(partition: PartitionID(3), snapshot: partition.state.encodeSnapshot())
         }
     }

@@ -78,9 +78,6 @@ package struct OutboxCreation: Equatable, Sendable {
         guard old.createdAtVersion != new.createdAtVersion, !hasOriginalTime else {
             return microseconds == earlier.microseconds
         }
-        // The coarsest power of ten, up to a second, to which the new time may have been rounded.
-        var precision = OutboxCreation.second
-        while !microseconds.magnitude.isMultiple(of: precision) { precision /= 10 }
         let shift = (microseconds &- earlier.microseconds).magnitude
         // Times in whole seconds can differ by a time zone's offset by chance, which is unlikely with fractions. So if
         // the ID may have been reused, a time in whole seconds that has moved by a second or more counts as another
@@ -94,11 +91,19 @@ package struct OutboxCreation: Equatable, Sendable {
     /// a row is neither published nor skipped, but reported as failed, so that a person can decide.
     package func isAmbiguous(with earlier: OutboxCreation) -> Bool {
         guard microseconds != earlier.microseconds, isMigration(of: earlier) else { return false }
-        // An ID names one row only as long as one unchanged sequence hands out the IDs.
-        if columns.sequenceFile == 0 || columns.sequenceFile != earlier.columns.sequenceFile { return true }
-        // If all types are the same, the migration may be a mere `GRANT`, and times in whole seconds can be a time zone
-        // apart by chance.
-        return columns.types == earlier.columns.types && microseconds.magnitude.isMultiple(of: OutboxCreation.second)
+        if columns.sequenceFile == 0 || columns.hasRestartedIDs(since: earlier.columns) { return true }
+        // `setval` reuses IDs without a trace, so the time has to vouch for the row too. The time does so if it was
+        // only rounded, or if a change of type has kept its fraction of a second, which `now()` makes all but unique.
+        let shift = (microseconds &- earlier.microseconds).magnitude
+        let keepsFraction = precision < OutboxCreation.second && shift.isMultiple(of: OutboxCreation.zoneStep)
+        return !(shift < precision || keepsFraction && columns.types != earlier.columns.types)
+    }
+
+    /// The coarsest power of ten, up to a second, to which the time may have been rounded.
+    private var precision: UInt64 {
+        var precision = OutboxCreation.second
+        while !microseconds.magnitude.isMultiple(of: precision) { precision /= 10 }
+        return precision
     }
 
     func encode(into writer: inout ByteWriter) {
