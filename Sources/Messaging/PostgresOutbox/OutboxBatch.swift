@@ -29,6 +29,8 @@ final class OutboxBatch {
         /// By step: where its content was stored. A failed row's report quotes that content and names these places as
         /// its origin, so that an erasure finds the report too.
         fileprivate var sources: [Int: [MessageOrigin.Source]] = [:]
+        /// A step without a room was refused. It may be an invalid command of a batch, which was meant for a room.
+        fileprivate var hasInvalidStep = false
         fileprivate var report = Step.open
         /// `failedRoom` has refused the report. Below feature level 6, the partition would answer every retry with that
         /// refusal from its receipt, so retries are sent without one.
@@ -142,6 +144,7 @@ final class OutboxBatch {
                 if case .failure(let refusal) = answer, row.progress.failure == nil {
                     row.progress.failure = (step.room.map { "\($0): " } ?? "") + refusal.reason
                 }
+                if case .failure = answer, step.room == nil { row.progress.hasInvalidStep = true }
                 // A duplicate of a row that is known to be new comes from the application's own idempotency key.
                 if case .success(.duplicate?) = answer, row.row.creation?.isNew != true { row.progress.isRepeat = true }
                 if row.progress.failure != nil || row.progress.steps.count > 1 {
@@ -262,12 +265,10 @@ final class OutboxBatch {
     private static func origin(ofReporting row: Row) -> MessageOrigin? {
         var sources = row.progress.sources.sorted { $0.key < $1.key }.flatMap(\.value)
         // A row that is not a valid call has no steps.
-        if sources.isEmpty {
+        if row.progress.steps.isEmpty || row.progress.hasInvalidStep, !row.row.payload.isEmpty {
             let named = NamedRooms(in: row.row)
-            sources = named.rooms.map { MessageOrigin.Source(room: $0, position: MessageOrigin.Source.notStored) }
-            if row.progress.steps.isEmpty, !named.isComplete, !row.row.payload.isEmpty {
-                sources.append(.anyRoom)
-            }
+            sources += named.rooms.map { MessageOrigin.Source(room: $0, position: MessageOrigin.Source.notStored) }
+            if !named.isComplete { sources.append(.anyRoom) }
         }
         return sources.isEmpty ? nil : MessageOrigin(sources: sources)
     }

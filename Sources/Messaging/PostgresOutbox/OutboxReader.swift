@@ -90,6 +90,9 @@ package final class OutboxReader {
     /// Reading stops when this many rows wait for the standby, or this many for their deletion, because each read has
     /// to name all rows that it skips.
     private static let skipLimit = 50_000
+    /// A new cluster passes through feature level 5, at which erasure could not find a failed row's record, and a
+    /// migration could repeat a row. The reader gives the cluster this long to reach level 6.
+    private static let levelWait = Interval.seconds(3)
 
     package let settings: Settings
     private let hub: Hub
@@ -98,6 +101,8 @@ package final class OutboxReader {
     private let report: (Event) -> Void
     private var random: Xoshiro256
     private var counts = Figures()
+    /// When this node first saw a feature level with outboxes.
+    private var acceptedAt: Instant?
     /// Nil while the reader is not active.
     private var run: Run?
 
@@ -134,6 +139,7 @@ package final class OutboxReader {
     ///
     /// - Parameter isOwner: this shard owns `failedRoom`, and may write to it.
     package func tick(isOwner: Bool) {
+        if acceptedAt == nil, hub.acceptsOutboxes { acceptedAt = api.now }
         guard isOwner, hub.acceptsOutboxes else { return stop() }
         guard let run = self.run ?? start() else { return }
         run.partitions.claim(at: api.now)
@@ -173,6 +179,7 @@ package final class OutboxReader {
     // MARK: Reading
 
     private func readIfDue(_ run: Run) {
+        guard hub.supportsOutboxCreations || api.now - (acceptedAt ?? api.now) >= OutboxReader.levelWait else { return }
         guard run.schedule.beginRead(at: api.now) else { return }
         if hub.supportsOutboxCreations, !run.sendsCreations { beginCreations(run) }
         let kept = run.deletions.keptForStandby

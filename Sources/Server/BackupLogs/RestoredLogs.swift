@@ -142,8 +142,8 @@ package struct RestoredLogs<D: Disk>: Sendable {
         let group = GroupID(partition: partition)
         guard case .rooms(var rooms) = try state(of: partition, upTo: end) else { return end }
         let refusal = RestoreRefusal(
-            "\(group) has had too many erasures since that time to apply them all: name only the backups up to that "
-                + "time, and erase again afterwards"
+            "\(group) has had too many erasures since that time to apply them all: leave out the backups after the "
+                + "first one that covers that time, and erase again afterwards"
         )
         guard !ledger.lacksRecords(after: rooms) else { throw refusal }
         let (term, relay) = (RestoredCluster.firstTerm(after: cut) - 1, RelayID(rawValue: SplitMix64.mix(cut.time)))
@@ -151,8 +151,8 @@ package struct RestoredLogs<D: Disk>: Sendable {
         for planned in try operations(for: ledger.records(after: rooms), in: rooms) {
             guard let operation = rooms.acceptedForm(ofLaterErasure: planned) else {
                 throw RestoreRefusal(
-                    "an offset of \(planned.room) was erased later, and may be an edit of a message at that time: name "
-                        + "only the backups up to that time, and erase that message afterwards"
+                    "\(planned.room) has a message that may contain an edit which was erased later: leave out the "
+                        + "backups after the first one that covers that time, and repeat the later erasures afterwards"
                 )
             }
             let number = UInt64(entries.count) + 1

@@ -402,13 +402,25 @@ def erased_failed_rows(shop: Shop) -> None:
     misspelled = {"chanel": "desk", "data": 1}
     shop.insert(("publish", misspelled), ("publish", json.dumps(mention)), ("batch", {"commands": commands}))
     shop.insert(("batch", {"commands": [commands[0], {"publish": misspelled}], "x": 1}))
+    shop.insert(("batch", {"commands": [commands[0], {"publish": invalid | mention}]}))
     shop.insert(("broadcast", {"channels": [*map(str, range(17_000)), "desk"], "data": 1}))
     shop.sql("ALTER TABLE vencejo_outbox ALTER payload TYPE text")
     shop.sql("""INSERT INTO vencejo_outbox VALUES (DEFAULT, 'publish', '{"channels":["other"],"data":x}')""")
     shop.await_empty()
-    same(sum(1 for row in messages(shop, FAILED) if row), 9)
+    same(sum(1 for row in messages(shop, FAILED) if row), 10)
     shop.run("vencejo", "erase", "--room", "desk", "--all")
     same([row["id"] for row in messages(shop, FAILED) if row], [2, 13, 14])
+
+
+def failed_row_in_a_new_cluster(shop: Shop) -> None:
+    """The row waits while the cluster passes through feature level 5."""
+    shop.create_table()
+    shop.insert(("publish", {"channel": "desk", "data": 1, "unknown_member": 1}))
+    shop.add_outbox()
+    shop.start()
+    shop.await_empty()
+    shop.run("vencejo", "erase", "--room", "desk", "--all")
+    same(messages(shop, FAILED), [None])
 
 
 def unanswered_statement(shop: Shop) -> None:
@@ -734,7 +746,7 @@ if __name__ == "__main__":
     drills += [renamed_columns, migrated_rows_at_level_5, migrated_rows_after_an_upgrade, reused_id_after_a_migration]
     drills += [restarted_identity_in_a_migration, failed_rows_in_a_migration, view, unanswered_statement]
     drills += [unlogged_partition, restarted_identity_behind_a_view, erased_failed_rows, ambiguous_rows]
-    drills += [shifted_whole_seconds]
+    drills += [shifted_whole_seconds, failed_row_in_a_new_cluster]
     main(
         {"manual": (manual, lambda: Page("web/postgres-outbox.md"))}
         | {drill.__name__: (drill, Region) for drill in (redis_mode, no_library)}

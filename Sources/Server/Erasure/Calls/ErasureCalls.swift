@@ -52,6 +52,9 @@ package struct ErasureCalls: Sendable {
         }
     }
 
+    private static let deletedRoom =
+        ". If the room was deleted after its messages had expired, erase it with --all, which also erases their copies"
+
     private let node: any ErasureHost
     private let checkpoints: String
     private let passes = LogPasses()
@@ -176,6 +179,7 @@ package struct ErasureCalls: Sendable {
         case .erasureFinished: return result(.removed(1), fields)
         case .changeRefused(let reason, let number):
             let error: ClientError = reason.clientError(number)
+            if reason == .unknown || reason == .wrongEpoch { return .refused(error.message + ErasureCalls.deletedRoom) }
             return error.isTemporary ? .unavailable(error.message) : .refused(error.message)
         default: return .unavailable("the partition takes no writes at the moment")
         }

@@ -362,6 +362,8 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         scene.level = FeatureLevel.edits
         let first = scene.makeReader(seed: 1, waitsForStandby: true)
         scene.run(first, milliseconds: 1000)
+        #expect(scene.table.count == 1 && first.figures.rows == 0, "the reader waits for level 6")
+        scene.run(first, milliseconds: 3000)
         #expect(try scene.messages(in: "a") == ["1"])
         if migratesFirst { migrate() }
         #expect(!scene.cluster.broker(1).hub.supportsOutboxCreations)
@@ -385,7 +387,7 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         scene.isStandbyAway = true
         scene.level = FeatureLevel.edits
         let reader = scene.makeReader(seed: 1, waitsForStandby: true)
-        scene.run(reader, milliseconds: 1000)
+        scene.run(reader, milliseconds: 4000)
         scene.level = FeatureLevel.outboxCreations
         scene.run(reader, milliseconds: 1000)
         scene.isStandbyAway = false

@@ -35,7 +35,9 @@ extension RealProcesses {
             )
         }
 
-        @Test func `erasure reaches the records of failed rows`() async throws { try await run("erased_failed_rows") }
+        @Test func `erasure reaches the records of failed rows`() async throws {
+            try await run("erased_failed_rows", "failed_row_in_a_new_cluster")
+        }
 
         @Test("migrations under traffic repeat no row, and a reader that lacks the outbox is reported", .thorough)
         func migrations() async throws { try await run("migrations_under_traffic", "reader_without_outbox") }
