@@ -105,8 +105,8 @@ extension PublishOutcome {
         case .ambiguousRow:
             ClientError(
                 code: 107,
-                message: "may be published already: before created_at was migrated, a row had the same id and payload, "
-                    + "and ids may have been reused since. Insert this row again only if it is a new one"
+                message: "may be published already: before created_at was migrated, a row had the same id and payload. "
+                    + "Insert this row again only if it is a new one that has reused the id"
             )
         case .appended, .duplicate, .duplicateUnknownOffset, .scheduled, .removed, .unmet, .stream, .copied,
             .erasureFinished:

@@ -460,6 +460,10 @@ def migrations_under_traffic(shop: Shop) -> None:
         for migration in MIGRATIONS * 2:
             writers.await_rows(writers.rows() + 500)
             shop.sql(migration)
+            # A time in whole seconds that moves by a zone would give a failed row, so such rows leave first.
+            if migration is MIGRATIONS[-1]:
+                whole = "SELECT FROM vencejo_outbox WHERE created_at = date_trunc('second', created_at)"
+                until(lambda query=whole: not shop.database.sql(query), "rows in whole seconds to leave")
     shop.await_empty()
     writers.check(shop)
     same(sum(metric(shop, "shared", node) for node in range(3)), 0)

@@ -181,7 +181,7 @@ extension Partition {
     @Test(
         arguments: [
             (1, 1, 1234, 2, true), (1, 2, 1234, 2, false), (0, 0, 1234, 2, false), (1, 1, 0, 2, false),
-            (1, 1, 1234, 1, false),
+            (1, 1, 1234, 1, true), (1, 1, 1000, 1, false), (1, 1, 1000, 2, true),
         ] as [(UInt32, UInt32, Int64, UInt64, Bool)]
     )
     func `a row whose time has moved is skipped only if its ID and its time vouch for it`(

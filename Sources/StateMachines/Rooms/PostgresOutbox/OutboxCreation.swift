@@ -92,11 +92,11 @@ package struct OutboxCreation: Equatable, Sendable {
     package func isAmbiguous(with earlier: OutboxCreation) -> Bool {
         guard microseconds != earlier.microseconds, isMigration(of: earlier) else { return false }
         if columns.sequenceFile == 0 || columns.hasRestartedIDs(since: earlier.columns) { return true }
-        // `setval` reuses IDs without a trace, so the time has to vouch for the row too. The time does so if it was
-        // only rounded, or if a change of type has kept its fraction of a second, which `now()` makes all but unique.
-        let shift = (microseconds &- earlier.microseconds).magnitude
-        let keepsFraction = precision < OutboxCreation.second && shift.isMultiple(of: OutboxCreation.zoneStep)
-        return !(shift < precision || keepsFraction && columns.types != earlier.columns.types)
+        if (microseconds &- earlier.microseconds).magnitude < precision { return false }
+        // `setval` reuses IDs without a trace, so the time has to vouch for the row too. Round times can be a time zone
+        // apart by chance. If all types are the same, the migration may be a mere `GRANT`, so more digits are needed.
+        let roundUnit: UInt64 = columns.types == earlier.columns.types ? 1000 : OutboxCreation.second
+        return earlier.precision >= roundUnit
     }
 
     /// The coarsest power of ten, up to a second, to which the time may have been rounded.

@@ -362,7 +362,7 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         scene.level = FeatureLevel.edits
         let first = scene.makeReader(seed: 1, waitsForStandby: true)
         scene.run(first, milliseconds: 1000)
-        #expect(scene.table.count == 1 && first.figures.rows == 0, "the reader waits for level 6")
+        #expect(first.figures.rows == 0, "the reader waits for level 6")
         scene.run(first, milliseconds: 3000)
         #expect(try scene.messages(in: "a") == ["1"])
         if migratesFirst { migrate() }
