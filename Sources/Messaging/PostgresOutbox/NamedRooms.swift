@@ -1,18 +1,21 @@
 import JSON
+import Primitives
 import Rooms
 
-/// Finds the rooms that an invalid API call was meant for, so that erasing such a room also erases the record of the
-/// failed row.
+/// Finds the rooms that an invalid API call was meant for, and the messages that it was meant to change, so that
+/// erasing one of them also erases the record of the failed row.
 ///
 /// The API's own decoder has rejected the call, which may be cut off, nested too deeply or have unknown members. This
-/// type reads only `channel`, `channels` and the `commands` of a batch, and keeps what it has found before an error.
+/// type reads only `channel`, `channels`, `offset` and the `commands` of a batch, and keeps what it has found before an
+/// error.
 struct NamedRooms {
     /// The names are stored with the record, which has to fit into a log entry.
     private static let countMax = 16_384
     private static let nameBytesMax = 255
 
-    /// Each room once, in the order of the payload.
-    private(set) var rooms: [RoomName] = []
+    /// Each room once, in the order of the payload, and the messages.
+    private(set) var sources: [MessageOrigin.Source] = []
+    private var lastRoom: RoomName?
     private var known: Set<RoomName> = []
     /// The number of names that were read, including repeated ones.
     private var names = 0
@@ -40,6 +43,13 @@ struct NamedRooms {
 
     private mutating func readCall(_ scanner: inout JSONScanner, isInBatch: Bool) throws(JSONError) {
         guard try NamedRooms.enter("{", &scanner) else { return }
+        var offset: UInt64?
+        lastRoom = nil
+        defer {
+            if let lastRoom, let offset, sources.count < NamedRooms.countMax {
+                sources.append(MessageOrigin.Source(room: lastRoom, position: Position(epoch: 0, offset: offset)))
+            }
+        }
         while let name = try scanner.nextMember() {
             switch String(decoding: scanner.text(name), as: UTF8.self).lowercased() {
             case "channel", "channels":
@@ -56,6 +66,9 @@ struct NamedRooms {
                 openMembers += 1
                 while try scanner.nextElement() { try readCommand(&scanner) }
                 openMembers -= 1
+            case "offset":
+                let value = try scanner.value()
+                offset = scanner.unsigned(value)
             default: _ = try scanner.value()
             }
         }
@@ -72,13 +85,16 @@ struct NamedRooms {
 
     private mutating func readRoom(_ scanner: inout JSONScanner) throws(JSONError) {
         let value = try scanner.value()
-        guard value.kind == .string, rooms.count < NamedRooms.countMax else {
+        guard value.kind == .string, sources.count < NamedRooms.countMax else {
             hasMissedName = true
             return
         }
         names += 1
         let room = RoomName(Array(scanner.text(value)))
-        if room.count <= NamedRooms.nameBytesMax, known.insert(room).inserted { rooms.append(room) }
+        guard (1...NamedRooms.nameBytesMax).contains(room.count) else { return }
+        lastRoom = room
+        guard known.insert(room).inserted else { return }
+        sources.append(MessageOrigin.Source(room: room, position: MessageOrigin.Source.notStored))
     }
 
     /// Enters the next value if it begins with the bracket. Otherwise skips it, and returns false.

@@ -14,8 +14,8 @@ package struct OutboxRefusal: Error, Sendable {
     let isTimeout: Bool
     let isDiskFull: Bool
     let isErasureLimit: Bool
-    /// The step may have taken effect before, as part of a row that cannot be told from this one.
-    let isAmbiguous: Bool
+    /// The partition's answer, if the partition has refused the step.
+    private(set) var outcome: PublishOutcome?
 
     package init(_ reason: String, isTemporary: Bool, cause: RequestError? = nil) {
         self.reason = reason
@@ -30,7 +30,7 @@ package struct OutboxRefusal: Error, Sendable {
         isTimeout = cause == .timeout
         isDiskFull = cause == .diskFull
         isErasureLimit = cause == .refused(.changeRefused(.tooManyErasures))
-        isAmbiguous = cause == .refused(.ambiguousRow)
+        if case .refused(let outcome)? = cause { self.outcome = outcome }
     }
 
     /// The reader's own refusal of a step that a later batch will try again.

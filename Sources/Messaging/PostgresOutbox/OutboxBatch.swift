@@ -267,7 +267,7 @@ final class OutboxBatch {
         // A row that is not a valid call has no steps.
         if row.progress.steps.isEmpty || row.progress.hasInvalidStep, !row.row.payload.isEmpty {
             let named = NamedRooms(in: row.row)
-            sources += named.rooms.map { MessageOrigin.Source(room: $0, position: MessageOrigin.Source.notStored) }
+            sources += named.sources
             if !named.isComplete { sources.append(.anyRoom) }
         }
         return sources.isEmpty ? nil : MessageOrigin(sources: sources)
@@ -277,14 +277,13 @@ final class OutboxBatch {
 extension OutboxStep {
     /// Where the step's content was stored, and the message that the step changes. Empty unless it writes to a room.
     fileprivate func sources(after answer: OutboxAnswer) -> [MessageOrigin.Source] {
-        guard let room else { return [] }
-        var position = MessageOrigin.Source.notStored
-        switch answer {
-        case .success(.appended(let stored)?), .success(.duplicate(let stored)?): position = stored
-        case .success(.scheduled?), .success(.duplicateUnknownOffset?): position = MessageOrigin.Source.unknown
-        case .failure(let refusal) where refusal.isAmbiguous: position = MessageOrigin.Source.unknown
-        case .success, .failure: break
-        }
+        guard let room, room.count > 0 else { return [] }
+        let outcome: PublishOutcome? =
+            switch answer {
+            case .success(let outcome): outcome
+            case .failure(let refusal): refusal.outcome
+            }
+        let position = outcome?.sourcePosition ?? MessageOrigin.Source.notStored
         let changed = changedMessage > 0 ? [Position(epoch: position.epoch, offset: changedMessage)] : []
         return ([position] + changed).map { MessageOrigin.Source(room: room, position: $0) }
     }

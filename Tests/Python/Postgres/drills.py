@@ -303,7 +303,7 @@ def ambiguous_rows(shop: Shop) -> None:
     same([json.loads(record["payload"])["data"] for record in records], [1, 2])
     assert all("may be published already" in record["reason"] for record in records), records
     shop.run("vencejo", "erase", "--room", "orders", "--offset", "2")
-    assert not messages(shop, FAILED)[1], "the record may be a copy of the erased message"
+    same([bool(record) for record in messages(shop, FAILED)], [True, False])
 
 
 def shifted_whole_seconds(shop: Shop) -> None:
@@ -410,6 +410,17 @@ def erased_failed_rows(shop: Shop) -> None:
     same(sum(1 for row in messages(shop, FAILED) if row), 10)
     shop.run("vencejo", "erase", "--room", "desk", "--all")
     same([row["id"] for row in messages(shop, FAILED) if row], [2, 13, 14])
+
+
+def erased_invalid_edit(shop: Shop) -> None:
+    shop.open()
+    shop.commit("orders", 1, 2)
+    shop.insert(*[("message_edit", {"channel": "orders", "offset": at, "data": 3, "x": 1}) for at in (1, 2)])
+    shop.insert(("broadcast", {"channels": ["desk", ""], "data": 1}))
+    shop.await_empty()
+    shop.run("vencejo", "erase", "--room", "orders", "--offset", "2")
+    shop.run("vencejo", "erase", "--room", "other", "--all")
+    same(sorted(row["id"] for row in messages(shop, FAILED) if row), [3, 5])
 
 
 def failed_row_in_a_new_cluster(shop: Shop) -> None:
@@ -750,7 +761,7 @@ if __name__ == "__main__":
     drills += [renamed_columns, migrated_rows_at_level_5, migrated_rows_after_an_upgrade, reused_id_after_a_migration]
     drills += [restarted_identity_in_a_migration, failed_rows_in_a_migration, view, unanswered_statement]
     drills += [unlogged_partition, restarted_identity_behind_a_view, erased_failed_rows, ambiguous_rows]
-    drills += [shifted_whole_seconds, failed_row_in_a_new_cluster]
+    drills += [shifted_whole_seconds, failed_row_in_a_new_cluster, erased_invalid_edit]
     main(
         {"manual": (manual, lambda: Page("web/postgres-outbox.md"))}
         | {drill.__name__: (drill, Region) for drill in (redis_mode, no_library)}

@@ -172,6 +172,11 @@ extension Partition {
         }
         #expect(!isSameRow { _ in })
         #expect(isSameRow(fraction: 1234) { _ in }, "SET LOGGED gives the sequence a new file too")
+        var rounded = OutboxCreation(microseconds: 0, columns: OutboxColumns(table: 1, types: 2, revision: 2))
+        rounded.columns.createdAtVersion = 1
+        rounded.columns.sequenceFile = 1
+        let exact = OutboxCreation(microseconds: 3_600_001_234, columns: OutboxColumns(table: 1, types: 1, revision: 1))
+        #expect(rounded.isAmbiguous(with: exact), "only one of the two times is in whole seconds")
         #expect(isSameRow { $0.sequenceOptions = 1 }, "ALTER SEQUENCE")
         #expect(!isSameRow { $0.table = 2 }, "a restore")
     }
@@ -205,7 +210,7 @@ extension Partition {
         let first = Position(epoch: partition.head("a").epoch, offset: 1)
         for batch in 2...3 as ClosedRange<UInt64> {
             let outcome = try partition.step(1, row: 1, digest: 9, batch: batch, creation: creation)
-            #expect(outcome == (isCertain ? .duplicate(first) : .ambiguousRow))
+            #expect(outcome == (isCertain ? .duplicate(first) : .ambiguousRow(first)))
             partition.state = try PartitionState(partition: PartitionID(3), snapshot: partition.state.encodeSnapshot())
         }
     }

@@ -79,10 +79,11 @@ package struct OutboxCreation: Equatable, Sendable {
             return microseconds == earlier.microseconds
         }
         let shift = (microseconds &- earlier.microseconds).magnitude
-        // Times in whole seconds can differ by a time zone's offset by chance, which is unlikely with fractions. So if
-        // the ID may have been reused, a time in whole seconds that has moved by a second or more counts as another
-        // row's: publishing a row twice is better than losing one.
-        if precision == OutboxCreation.second, new.hasRestartedIDs(since: old) { return shift < precision }
+        // Two times in whole seconds can differ by a time zone's offset by chance, which is unlikely with fractions. So
+        // after a restart of the IDs, they count as those of two rows.
+        if min(precision, earlier.precision) == OutboxCreation.second, new.hasRestartedIDs(since: old) {
+            return shift == 0
+        }
         let rest = shift % OutboxCreation.zoneStep
         return shift < OutboxCreation.zoneSpan + precision && min(rest, OutboxCreation.zoneStep - rest) < precision
     }

@@ -46,7 +46,8 @@ struct OutboxLedger: Sendable {
             let earlier = creations[Step(row: receipt.id, number: creation.step)]
             var outcome = receipts[receipt]
             if outcome == nil, let earlier, creation.isSameRow(as: earlier.creation) {
-                outcome = creation.isAmbiguous(with: earlier.creation) ? .ambiguousRow : earlier.outcome
+                let isAmbiguous = creation.isAmbiguous(with: earlier.creation)
+                outcome = isAmbiguous ? .ambiguousRow(earlier.outcome.sourcePosition) : earlier.outcome
             }
             // A reader that sends the creation tries again after these refusals.
             if case .appended? = outcome { return outcome }

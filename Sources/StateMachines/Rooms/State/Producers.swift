@@ -41,9 +41,9 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
     case copied(applied: LogIndex, byStandby: LogIndex)
     /// See `ErasureLedger`. Since feature level 6.
     case erasureFinished
-    /// A row of a PostgreSQL outbox was not published, because it may be a repeat (`OutboxCreation.isAmbiguous`). Since
-    /// feature level 6.
-    case ambiguousRow
+    /// A row of a PostgreSQL outbox was not published, because it may be a repeat (`OutboxCreation.isAmbiguous`). The
+    /// position is the earlier row's `sourcePosition`. Since feature level 6.
+    case ambiguousRow(Position)
 
     /// A condition that does not hold is no refusal, and a `StreamReceipt` has its own verdict.
     @inlinable package var isRefusal: Bool {
@@ -51,6 +51,15 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
         case .appended, .duplicate, .duplicateUnknownOffset, .scheduled, .removed: false
         case .unmet, .stream, .copied, .erasureFinished: false
         default: true
+        }
+    }
+
+    /// Where the command's content is stored, as the `MessageOrigin` of a copy names it.
+    package var sourcePosition: Position {
+        switch self {
+        case .appended(let position), .duplicate(let position), .ambiguousRow(let position): position
+        case .scheduled, .duplicateUnknownOffset: MessageOrigin.Source.unknown
+        default: MessageOrigin.Source.notStored
         }
     }
 
@@ -98,7 +107,7 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
             writer.write(UInt8(16))
             writer.writeVarints(applied, byStandby)
         case .erasureFinished: writer.write(UInt8(17))
-        case .ambiguousRow: writer.write(UInt8(18))
+        case .ambiguousRow(let at): position(18, at)
         }
     }
 
@@ -127,7 +136,7 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
             self = .deferred(reason)
         case 16: self = .copied(applied: try reader.readVarint(), byStandby: try reader.readVarint())
         case 17: self = .erasureFinished
-        case 18: self = .ambiguousRow
+        case 18: self = .ambiguousRow(Position(epoch: try reader.read(), offset: try reader.readVarint()))
         default: throw .unknown(field: "publish outcome", value: UInt64(tag))
         }
     }

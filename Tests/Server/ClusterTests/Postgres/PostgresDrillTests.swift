@@ -36,7 +36,7 @@ extension RealProcesses {
         }
 
         @Test func `erasure reaches the records of failed rows`() async throws {
-            try await run("erased_failed_rows", "failed_row_in_a_new_cluster")
+            try await run("erased_failed_rows", "failed_row_in_a_new_cluster", "erased_invalid_edit")
         }
 
         @Test("migrations under traffic repeat no row, and a reader that lacks the outbox is reported", .thorough)
