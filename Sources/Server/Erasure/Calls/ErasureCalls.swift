@@ -53,7 +53,7 @@ package struct ErasureCalls: Sendable {
     }
 
     private static let deletedRoom =
-        ". If the room was deleted after its messages had expired, erase it with --all, which also erases their copies"
+        ". For a room that was deleted after its messages had expired, see docs/operations/erasure.md#from-a-backend"
 
     private let node: any ErasureHost
     private let checkpoints: String
@@ -88,9 +88,8 @@ package struct ErasureCalls: Sendable {
         }
         var answer = ErasureAnswer()
         if operation == "preview", let subject {
-            answer.epochs = state.epochs(of: subject.room, reachedBy: subject.scope).map { EpochText.of($0) }.joined(
-                separator: ","
-            )
+            let epochs = state.epochs(of: subject.room, reachedBy: subject.scope)
+            answer.epochs = epochs.map { EpochText.of($0) }.joined(separator: ",")
             return result(state.outcome(ofErasing: subject.scope, in: subject.room, epoch: epoch), answer)
         }
         if operation == "search" || operation == "letters" {
