@@ -10,7 +10,6 @@ import os
 import random
 import re
 import signal
-import time
 import urllib.parse
 import urllib.request
 from pathlib import Path
@@ -177,11 +176,7 @@ def costs(starter):
         before = figure(node, "io", "rchar")
         for room in rooms[: megabytes // 10]:
             assert len(api(node, "history", channel=room, limit=50, reverse=True, **read)["publications"]) == 50
-        read_bytes = (figure(node, "io", "rchar") - before) // (megabytes // 10)
-        # Free heap swings by 30 MiB between runs. A node returns it to the system within some seconds of quiet.
-        print(f"memory right after the load: {figure(node, 'status', 'RssAnon') >> 10} MiB")
-        time.sleep(12)
-        return figure(node, "status", "RssAnon") << 10, read_bytes
+        return figure(node, "status", "RssAnon") << 10, (figure(node, "io", "rchar") - before) // (megabytes // 10)
 
     with Starter() as other:
         plain_memory, plain_read = measure(other, PLAIN)
