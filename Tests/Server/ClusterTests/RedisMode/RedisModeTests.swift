@@ -471,6 +471,10 @@ extension RealProcesses {
                 #expect(try await listen(first, 1).value.allSatisfy { $0 == "1" })
                 await first.close()
                 _ = try await publisher.publish("best:news", Array("2".utf8))
+                // The publish is answered before it reaches node 0. It has passed that node once a later one arrives.
+                let witness = try await cluster.client(0)
+                #expect(try await listen(witness, 3).value.contains("3"))
+                await witness.close()
                 let second = try await cluster.client(0)
                 let heard = try await listen(second, 3)
                 #expect(heard.value.allSatisfy { $0 == "3" } && !heard.value.isEmpty, "\(heard.value)")
