@@ -13,6 +13,8 @@ import Rooms
 ///   held back, so are all later rows.
 /// - A row that is invalid or has a step that is refused for good has failed. It is done only once it has been reported
 ///   in `failedRoom`.
+/// - A row that is taken for an earlier one, although a migration has moved its time, could in rare cases be a new row.
+///   It has not failed, but it is reported too, in `migratedRoom`, so that its content is never lost.
 final class OutboxBatch {
     /// What has been decided about a row. It outlives the batch, so that a retry sends only the row's open steps.
     final class Progress {
@@ -26,15 +28,17 @@ final class OutboxBatch {
         fileprivate var openSteps = 0
         /// The first reason why a step can never be carried out.
         fileprivate(set) var failure: String?
-        /// By step: where its content was stored. A failed row's report quotes that content and names these places as
-        /// its origin, so that an erasure finds the report too.
+        /// By step: where its content was stored. The row's report quotes that content and names these places as its
+        /// origin, so that an erasure finds the report too.
         fileprivate var sources: [Int: [MessageOrigin.Source]] = [:]
         /// A step without a room was refused. It may be an invalid command of a batch, which was meant for a room.
         fileprivate var hasInvalidStep = false
         fileprivate var report = Step.open
-        /// `failedRoom` has refused the report. Below feature level 6, the partition would answer every retry with that
+        /// A room has refused the report. Below feature level 6, the partition would answer every retry with that
         /// refusal from its receipt, so retries are sent without one.
         fileprivate var isReportRefused = false
+        /// The row was taken for an earlier one with another time.
+        fileprivate var hasMovedTime = false
         /// The row may be deleted.
         fileprivate(set) var isDone = false
         private var isCounted = false
@@ -54,6 +58,14 @@ final class OutboxBatch {
             isDone = false
         }
 
+        /// The row continues the progress of an earlier one with another time.
+        func noteMovedTime() {
+            // If no step has been sent, the row is published in full, whether it is the earlier one or not.
+            guard digest != nil else { return }
+            hasMovedTime = true
+            isDone = isDone && report != .open
+        }
+
         /// Returns true once, although a row that stays in the table can be done in several batches.
         func count() -> Bool { isDone && !exchange(&isCounted, with: true) }
     }
@@ -61,8 +73,11 @@ final class OutboxBatch {
     typealias Row = (row: OutboxRow, progress: Progress)
 
     private static let window = InFlight.Amount(commands: 1024, bytes: 1 << 20)
-    /// How much of a failed row's payload is published.
+    /// How much of a row's payload its report quotes.
     private static let excerptBytes = 16 << 10
+    private static let migrationReason =
+        "taken for the row that had the same id and payload before created_at was migrated. "
+        + "Insert this row again only if it is a new one that has reused the id"
 
     let rows: [Row]
     /// Why steps were held back: the first error, if there was one. Nil if no step was held back.
@@ -71,14 +86,14 @@ final class OutboxBatch {
 
     private let partitions: OutboxPartitions
     private let api: any OutboxAPI
-    private let failedRoom: RoomName
+    private let settings: OutboxReader.Settings
     private var onEnd: ((OutboxBatch) -> Void)?
     /// The number of rows that have been decoded.
     private var decoded = 0
     /// The steps of the last decoded row that have not started. Their indices are those of `Progress.steps`.
     private var steps: ArraySlice<OutboxStep> = []
-    /// Failed rows that have yet to be reported.
-    private var failed: Deque<Row> = []
+    /// Rows that have yet to be reported.
+    private var unreported: Deque<Row> = []
     /// A step without a room was held back, and with it all later steps.
     private var isBlocked = false
     private var inFlight = InFlight.Amount()
@@ -95,13 +110,13 @@ final class OutboxBatch {
         after earlier: OutboxBatch?,
         _ partitions: OutboxPartitions,
         _ api: any OutboxAPI,
-        failedRoom: RoomName,
+        settings: OutboxReader.Settings,
         onEnd: @escaping (OutboxBatch) -> Void
     ) {
         self.rows = rows
         self.partitions = partitions
         self.api = api
-        self.failedRoom = failedRoom
+        self.settings = settings
         self.onEnd = onEnd
         delay = earlier?.delay
         heldRooms = earlier?.heldRooms ?? []
@@ -127,7 +142,7 @@ final class OutboxBatch {
 
     /// Returns false if nothing can start now.
     private func startNext() -> Bool {
-        if let row = failed.popFirst() {
+        if let row = unreported.popFirst() {
             report(row)
             return true
         }
@@ -141,15 +156,16 @@ final class OutboxBatch {
             steps.removeFirst()
             let hasReceipt = step.room.map(partitions.hub.stores) ?? false
             perform(step, number: index + 1, of: row) { [self] answer in
-                if case .failure(let refusal) = answer, row.progress.failure == nil {
+                if case .failure(let refusal) = answer, case .migratedRow? = refusal.outcome {
+                    row.progress.hasMovedTime = true
+                    row.progress.isRepeat = true
+                } else if case .failure(let refusal) = answer, row.progress.failure == nil {
                     row.progress.failure = (step.room.map { "\($0): " } ?? "") + refusal.reason
                 }
                 if case .failure = answer, step.room == nil { row.progress.hasInvalidStep = true }
                 // A duplicate of a row that is known to be new comes from the application's own idempotency key.
                 if case .success(.duplicate?) = answer, row.row.creation?.isNew != true { row.progress.isRepeat = true }
-                if row.progress.failure != nil || row.progress.steps.count > 1 {
-                    row.progress.sources[index] = step.sources(after: answer)
-                }
+                row.progress.sources[index] = step.sources(after: answer)
                 row.progress.steps[index] = .decided(hasReceipt: hasReceipt)
                 row.progress.openSteps -= 1
                 conclude(row)
@@ -187,8 +203,9 @@ final class OutboxBatch {
 
     private func conclude(_ row: Row) {
         guard row.progress.openSteps == 0 else { return }
-        row.progress.isDone = row.progress.failure == nil || row.progress.report != .open
-        if !row.progress.isDone { failed.append(row) }
+        let needsReport = row.progress.failure != nil || row.progress.hasMovedTime
+        row.progress.isDone = !needsReport || row.progress.report != .open
+        if !row.progress.isDone { unreported.append(row) }
     }
 
     /// Calls `decided` with a success or with a lasting refusal, unless the step has to be tried again.
@@ -230,19 +247,21 @@ final class OutboxBatch {
         }
     }
 
-    /// Publishes the row and its reason to the room of failed rows, as the row's step 0.
+    /// Publishes the row and its reason to the room of failed or of migrated rows, as the row's step 0.
     private func report(_ row: Row) {
         let excerpt = row.row.payload.prefix(OutboxBatch.excerptBytes)
         var json = Array(#"{"id":\#(row.row.key.id),"method":"#.utf8)
         JSONWriter.append(text: String(decoding: row.row.method.utf8.prefix(255), as: UTF8.self), to: &json)
         json += #","reason":"#.utf8
-        JSONWriter.append(text: row.progress.failure ?? "", to: &json)
+        JSONWriter.append(text: row.progress.failure ?? OutboxBatch.migrationReason, to: &json)
         json += #","payload":"#.utf8
         JSONWriter.append(text: String(decoding: excerpt, as: UTF8.self), to: &json)
         let isTruncated = row.row.isTruncated || excerpt.count < row.row.payload.count
         json += #","truncated":\#(isTruncated)}"#.utf8
         let hub = partitions.hub
-        let room = failedRoom
+        // The configuration guarantees only that `failedRoom` stores what it gets.
+        let isQuiet = row.progress.failure == nil && !row.progress.isReportRefused && hub.stores(settings.migratedRoom)
+        let room = isQuiet ? settings.migratedRoom : settings.failedRoom
         var message = MessageBody(payload: json[...])
         if hub.acceptsOrigins { message.origin = OutboxBatch.origin(ofReporting: row) }
         let body = message.encoded()
@@ -261,7 +280,7 @@ final class OutboxBatch {
         }
     }
 
-    /// The places that a failed row's report copies content from. Nil if its content is meant for no room.
+    /// The places that a row's report copies content from. Nil if its content is meant for no room.
     private static func origin(ofReporting row: Row) -> MessageOrigin? {
         var sources = row.progress.sources.sorted { $0.key < $1.key }.flatMap(\.value)
         // A row that is not a valid call has no steps.

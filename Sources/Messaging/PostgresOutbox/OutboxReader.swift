@@ -19,14 +19,17 @@ package final class OutboxReader {
     package struct Settings: Sendable {
         package let name: String
         package let failedRoom: RoomName
+        /// Gets the rows that are skipped although a migration has moved their time. See `OutboxBatch`.
+        package let migratedRoom: RoomName
         package var pollInterval = Interval.milliseconds(300)
         package var batchSize = 1000
         package var payloadLimit = 1 << 20
         package var waitsForStandby = false
 
-        package init(name: String, failedRoom: RoomName) {
+        package init(name: String, failedRoom: RoomName, migratedRoom: RoomName) {
             self.name = name
             self.failedRoom = failedRoom
+            self.migratedRoom = migratedRoom
         }
     }
 
@@ -241,7 +244,7 @@ package final class OutboxReader {
             after: run.lookAhead.lastBatch,
             run.partitions,
             api,
-            failedRoom: settings.failedRoom,
+            settings: settings,
             onEnd: { [weak self] batch in self?.finish(batch, startedAt: start, limit: request.limit) }
         )
         batch.advance()

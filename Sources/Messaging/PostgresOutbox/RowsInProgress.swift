@@ -25,6 +25,7 @@ struct RowsInProgress {
             if isMigrated ? !isAmbiguous(row) : known.key == row.key && !known.progress.isDone {
                 progress = known.progress
                 if isMigrated, progress.isDone { progress.isRepeat = true }
+                if isMigrated, known.creation?.microseconds != row.creation?.microseconds { progress.noteMovedTime() }
             }
         }
         entries[row.key.id] = Entry(key: row.key, creation: row.creation, progress: progress)

@@ -111,6 +111,7 @@ package struct ProductionReport {
         rooms += configuration.mirrors.map { ($0.room, "a mirror of keys") }
         rooms += configuration.namespaces.map { ($0.deadLetterRoom, "dead letters") }
         rooms += configuration.postgresOutboxes.map { ($0.failedRoom, "failed rows of a PostgreSQL outbox") }
+        rooms += configuration.postgresOutboxes.map { ($0.migratedRoom, "migrated rows of a PostgreSQL outbox") }
         rooms += configuration.webhooks.map {
             ($0.roomPrefix.isEmpty ? $0.room : $0.roomPrefix + "*", "sent to a webhook")
         }

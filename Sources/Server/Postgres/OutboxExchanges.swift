@@ -89,9 +89,10 @@ package struct OutboxExchanges {
         page.hasOtherReader = facts[1] == "t"
         let numbers: [UInt64] = facts[4...].map(OutboxSQL.hash)
         var columns = OutboxColumns(table: numbers[0], types: numbers[1], revision: numbers[2])
-        if case let sequence = facts[3].split(separator: ":"), sequence.count == 2 {
+        if case let sequence = facts[3].split(separator: ":"), sequence.count == 3 {
             columns.sequenceOptions = UInt32(truncatingIfNeeded: OutboxSQL.hash(String(sequence[0])))
             columns.sequenceFile = UInt32(sequence[1]) ?? 0
+            columns.isSequenceFromTruncate = sequence[2] == "true"
         }
         // `facts[5]` lists the columns' types, and `facts[6]` their revisions (see `OutboxColumns`). Both lists begin
         // with the column `created_at`.

@@ -306,13 +306,21 @@ package struct OutboxSQL: Sendable {
             """
     }
 
-    /// The options and the file of the sequence that belongs to the table, or to a table behind the view.
+    /// Describes the sequence that belongs to the table, or to a table behind the view: its options, its data file, and
+    /// whether `TRUNCATE … RESTART IDENTITY` has made that file.
+    ///
+    /// That command gives new files to the sequence and to the table's TOAST table, in one transaction. An
+    /// `ALTER TABLE` that rewrites the table creates another TOAST table instead, whose file is named after its OID.
     private var sequence: String {
         let relation = "\(OutboxSQL.literal(table))::regclass"
         return """
             SELECT min((
                 SELECT ROW(seqtypid, seqstart, seqincrement, seqmax, seqmin, seqcache, seqcycle)
-                    || ':'::text || pg_relation_filenode(seqrelid)
+                    || ':'::text || pg_relation_filenode(seqrelid) || ':'::text || EXISTS (
+                        SELECT FROM pg_class AS toast
+                        WHERE toast.oid = (SELECT reltoastrelid FROM pg_class WHERE oid = owned.refobjid)
+                            AND toast.relfilenode <> toast.oid
+                            AND toast.xmin = (SELECT xmin FROM pg_class WHERE oid = seqrelid))
                 FROM pg_sequence WHERE seqrelid = owned.objid))
             FROM pg_depend AS owned
             WHERE classid = 'pg_class'::regclass AND refclassid = 'pg_class'::regclass

@@ -69,7 +69,7 @@ package struct ErasureJob {
         for outbox in configuration.postgresOutboxes {
             summary.notChecked.append(
                 "PostgreSQL outbox \(outbox.name): its table, and the failed rows in \(outbox.failedRoom) "
-                    + "that are from below feature level 6"
+                    + "and the migrated rows in \(outbox.migratedRoom) that are from below feature level 6"
             )
         }
         var sweep = ErasureSweep(partitions: partitions, isDryRun: isDryRun) { partition, found in

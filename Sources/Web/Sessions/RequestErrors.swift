@@ -102,7 +102,7 @@ extension PublishOutcome {
             )
         case .changeRefused(let reason, let number): reason.clientError(number)
         case .deferred(let reason): ClientError(code: 100, message: reason.text, isTemporary: true)
-        case .ambiguousRow:
+        case .ambiguousRow, .migratedRow:
             ClientError(
                 code: 107,
                 message: "may be published already: before created_at was migrated, a row had the same id and payload. "

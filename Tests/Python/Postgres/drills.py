@@ -5,13 +5,14 @@ DRILL_POSTGRES names the folder with the programs of another PostgreSQL than the
 
 import json
 import os
+import re
 import shutil
 import sys
 import time
 from functools import partial
 from pathlib import Path
 
-from shop import FAILED, Shop, Writers, messages, metric, publish, same, subscribe
+from shop import FAILED, MIGRATED, Shop, Writers, messages, metric, publish, same, subscribe
 
 from harness.database import BOUNCER_PORT, PASSWORD, Database, program
 from harness.manual import Page
@@ -291,7 +292,7 @@ def ambiguous_rows(shop: Shop) -> None:
         changes_reader = number == 2
         if changes_reader:
             shop.kill()
-        migration = f"ALTER TABLE vencejo_outbox ALTER created_at TYPE {column}"
+        migration = f"ALTER TABLE vencejo_outbox ALTER created_at TYPE {column} USING created_at + interval '2 hours'"
         shop.sql(f"{restart}; {insert % (number, '2026-01-01 11:00:00.5')}; {migration}")
         allow_deletes()
         shop.sql("DROP FUNCTION refuse")
@@ -316,6 +317,75 @@ def shifted_whole_seconds(shop: Shop) -> None:
     allow_deletes()
     shop.await_empty()
     same((messages(shop, "orders"), len(messages(shop, FAILED))), ([1], 1))
+
+
+def rewritten_sequence(shop: Shop) -> None:
+    """Commands that give the sequence a new file, as a restart does, repeat no row whose time is in whole seconds."""
+    insert = """INSERT INTO vencejo_outbox VALUES (DEFAULT, 'publish', '{"channel":"orders","data":%d}', 0, '%s')"""
+    logged = "ALTER TABLE vencejo_outbox SET UNLOGGED; ALTER TABLE vencejo_outbox SET LOGGED"
+    sequence = "ALTER SEQUENCE vencejo_outbox_id_seq CACHE 1"
+    shift = "ALTER TABLE vencejo_outbox ALTER created_at TYPE timestamptz USING created_at + interval '2 hours'"
+    histories = [[logged, shift], [shift, logged], [f"{shift}; {sequence}"], [shift, MIGRATIONS[3], sequence]]
+    shop.open()
+    for number, statements in enumerate(histories):
+        allow_deletes = shop.refuse_deletes()
+        shop.sql(f"TRUNCATE vencejo_outbox RESTART IDENTITY; {insert % (number, '2026-01-01 10:00')}")
+        shop.await_messages("orders", list(range(number + 1)))
+        shop.kill()
+        for statement in statements:
+            shop.sql(statement)
+        allow_deletes()
+        shop.sql("DROP FUNCTION refuse")
+        shop.start()
+        shop.await_empty()
+    same(messages(shop, "orders"), list(range(len(histories))))
+    same(len(messages(shop, FAILED)), len(histories))
+
+
+def reused_id_after_setval(shop: Shop) -> None:
+    """Nothing tells this new row from the old one after a migration. It is recorded, and erased with the old one."""
+    insert = """INSERT INTO vencejo_outbox VALUES (DEFAULT, 'publish', '{"channel":"orders","data":%d}', 0, '%s')"""
+    reuse = "SELECT setval('vencejo_outbox_id_seq', max(id) - 1) FROM vencejo_outbox; DELETE FROM vencejo_outbox"
+    shop.open()
+    for number, column in enumerate(("timestamp", "timestamptz"), start=1):
+        shop.refuse_deletes()
+        shop.sql(insert % (number, "2026-01-01 10:00:00.123456"))
+        shop.await_messages("orders", list(range(1, number + 1)))
+        changes_reader = number == 2
+        if changes_reader:
+            shop.kill()
+        migration = f"ALTER TABLE vencejo_outbox ALTER created_at TYPE {column}"
+        new_row = insert % (number, "2026-01-01 11:00:00.123456")
+        shop.sql(f"DROP TRIGGER refuse ON vencejo_outbox; DROP FUNCTION refuse; {reuse}; {new_row}; {migration}")
+        if changes_reader:
+            shop.start()
+        shop.await_empty()
+    same(messages(shop, "orders"), [1, 2])
+    same([json.loads(record["payload"])["data"] for record in messages(shop, MIGRATED)], [1, 2])
+    same(messages(shop, FAILED), [])
+    same(metric(shop, "failed_rows_total"), 0)
+    shop.run("vencejo", "erase", "--room", "orders", "--offset", "1")
+    same([bool(record) for record in messages(shop, MIGRATED)], [False, True])
+    shop.run("vencejo", "erase", "--room", "orders", "--offset", "2")
+    same([bool(record) for record in messages(shop, MIGRATED)], [False, False])
+
+
+def advised_migration(shop: Shop) -> None:
+    """The conversion that doctor prints moves no time, whatever the session's time zone."""
+    shop.open()
+    shop.sql(MIGRATIONS[0])
+    advice = re.search(r"Make it a timestamptz: (.*'UTC')", shop.run("vencejo", "doctor", "--node", "n1", check=False))
+    assert advice
+    allow_deletes = shop.refuse_deletes()
+    shop.commit("orders", 1)
+    shop.await_messages("orders", [1])
+    shop.kill()
+    shop.sql(f"SET TIME ZONE 'America/St_Johns'; ALTER TABLE vencejo_outbox {advice[1]}")
+    allow_deletes()
+    shop.start()
+    shop.await_empty()
+    same([messages(shop, room) for room in ("orders", FAILED, MIGRATED)], [[1], [], []])
+    until(lambda: "skips rows that it has already published" in shop.log(), "the log line")
 
 
 def failed_rows_in_a_migration(shop: Shop) -> None:
@@ -357,7 +427,8 @@ def restarted_identity_behind_a_view(shop: Shop) -> None:
     allow_deletes = shop.refuse_deletes()
     shop.sql(f"{restart}; {insert % '2026-01-01 10:00'}")
     shop.await_messages("orders", [1])
-    shop.sql(f"DROP VIEW waiting; {MIGRATIONS[0]}; {create_view}; {restart}; {insert % '2026-01-01 11:00'}")
+    shop.sql(f"DROP VIEW waiting; {MIGRATIONS[0]}; {create_view}")
+    shop.sql(f"{restart}; {insert % '2026-01-01 11:00'}")
     shop.await_messages("orders", [1, 1])
     shop.sql(f"DROP VIEW waiting; {MIGRATIONS[1]}; {create_view}; ALTER SEQUENCE vencejo_outbox_id_seq AS integer")
     allow_deletes()
@@ -762,6 +833,7 @@ if __name__ == "__main__":
     drills += [restarted_identity_in_a_migration, failed_rows_in_a_migration, view, unanswered_statement]
     drills += [unlogged_partition, restarted_identity_behind_a_view, erased_failed_rows, ambiguous_rows]
     drills += [shifted_whole_seconds, failed_row_in_a_new_cluster, erased_invalid_edit]
+    drills += [rewritten_sequence, reused_id_after_setval, advised_migration]
     main(
         {"manual": (manual, lambda: Page("web/postgres-outbox.md"))}
         | {drill.__name__: (drill, Region) for drill in (redis_mode, no_library)}

@@ -22,6 +22,7 @@ from harness.processes import halt
 from harness.region import Region, until
 
 FAILED = "failed-rows"
+MIGRATED = "$outbox-migrated:vencejo_outbox"
 ROOMS = [f"orders:{number}" for number in range(8)]
 
 

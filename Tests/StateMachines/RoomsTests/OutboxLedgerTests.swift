@@ -158,38 +158,48 @@ extension Partition {
         #expect(try partition.read("a", from: 1).count == (shift == 0 ? 1 : 2))
     }
 
-    @Test func `after a restart of the IDs, a whole second that is a time zone away is a new row`() {
-        func isSameRow(fraction: Int64 = 0, _ change: (inout OutboxColumns) -> Void) -> Bool {
-            let columns = OutboxColumns(table: 1, types: 1, revision: 1)
-            let before = OutboxCreation(microseconds: 1_000_000 + fraction, columns: columns)
-            var after = before
-            after.microseconds += 3_600_000_000
-            after.columns.types = 2
-            after.columns.createdAtVersion = 1
-            after.columns.sequenceFile = 1
-            change(&after.columns)
-            return after.isMigration(of: before)
-        }
-        #expect(!isSameRow { _ in })
-        #expect(isSameRow(fraction: 1234) { _ in }, "SET LOGGED gives the sequence a new file too")
-        var rounded = OutboxCreation(microseconds: 0, columns: OutboxColumns(table: 1, types: 2, revision: 2))
-        rounded.columns.createdAtVersion = 1
-        rounded.columns.sequenceFile = 1
-        let exact = OutboxCreation(microseconds: 3_600_001_234, columns: OutboxColumns(table: 1, types: 1, revision: 1))
-        #expect(rounded.isAmbiguous(with: exact), "only one of the two times is in whole seconds")
-        #expect(isSameRow { $0.sequenceOptions = 1 }, "ALTER SEQUENCE")
-        #expect(!isSameRow { $0.table = 2 }, "a restore")
+    @Test(arguments: [0, 1234] as [Int64])
+    func `a row that is a time zone away is new after a TRUNCATE, and ambiguous after any other restart`(time: Int64) {
+        var before = OutboxCreation(microseconds: time, columns: OutboxColumns(table: 1, types: 1, revision: 1))
+        before.columns.sequenceFile = 1
+        var after = before
+        after.microseconds += 3_600_000_000
+        after.columns.types = 2
+        after.columns.createdAtVersion = 1
+        after.columns.isSequenceFromTruncate = true
+        #expect(after.isMigration(of: before), "the TRUNCATE came before the earlier row")
+        after.columns.sequenceFile = 2
+        #expect(!after.isMigration(of: before))
+        after.columns.isSequenceFromTruncate = false
+        #expect(after.isAmbiguous(with: before), "SET LOGGED gives the sequence a new file too")
+        after.columns.sequenceOptions = 1
+        #expect(after.isMigration(of: before))
+        #expect(after.isAmbiguous(with: before) == (time == 0), "ALTER SEQUENCE explains the new file")
+    }
+
+    @Test func `a refusal and a report are repeated as they were, although the row's time has moved`() {
+        var before = OutboxCreation(microseconds: 1, columns: OutboxColumns(table: 1, types: 1, revision: 1))
+        before.columns.sequenceFile = 1
+        var after = before
+        after.microseconds += 3_600_000_000
+        after.columns.types = 2
+        after.columns.createdAtVersion = 1
+        let position = Position(epoch: 1, offset: 1)
+        #expect(after.outcome(repeating: .appended(position), of: before) == .appended(position))
+        after.step = 1
+        #expect(after.outcome(repeating: .tableFull, of: before) == .tableFull)
+        #expect(after.outcome(repeating: .appended(position), of: before) == .migratedRow(position))
     }
 
     /// Each case is the sequence's file before and after the migration, the row's time, the new column types, and
-    /// whether the row is certain to be the published one.
+    /// whether the row is almost certain to be the published one.
     @Test(
         arguments: [
             (1, 1, 1234, 2, true), (1, 2, 1234, 2, false), (0, 0, 1234, 2, false), (1, 1, 0, 2, false),
             (1, 1, 1234, 1, true), (1, 1, 1000, 1, false), (1, 1, 1000, 2, true),
         ] as [(UInt32, UInt32, Int64, UInt64, Bool)]
     )
-    func `a row whose time has moved is skipped only if its ID and its time vouch for it`(
+    func `a row whose time has moved counts as migrated only if its ID and its time vouch for it`(
         before: UInt32,
         after: UInt32,
         time: Int64,
@@ -210,7 +220,7 @@ extension Partition {
         let first = Position(epoch: partition.head("a").epoch, offset: 1)
         for batch in 2...3 as ClosedRange<UInt64> {
             let outcome = try partition.step(1, row: 1, digest: 9, batch: batch, creation: creation)
-            #expect(outcome == (isCertain ? .duplicate(first) : .ambiguousRow(first)))
+            #expect(outcome == (isCertain ? .migratedRow(first) : .ambiguousRow(first)))
             partition.state = try PartitionState(partition: PartitionID(3), snapshot: partition.state.encodeSnapshot())
         }
     }

@@ -29,6 +29,9 @@ package struct PostgresOutboxSection: Sendable, Equatable {
         String(decoding: table.utf8.split(separator: UInt8(ascii: ".")).last ?? table.utf8[...], as: UTF8.self)
     }
 
+    /// The room for rows that are skipped as repeats although a migration has moved their `created_at`.
+    package var migratedRoom: String { "$outbox-migrated:" + name }
+
     var withDefaults: PostgresOutboxSection {
         var outbox = self
         if name.isEmpty { outbox.name = table }

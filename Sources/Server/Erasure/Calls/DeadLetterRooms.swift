@@ -27,7 +27,7 @@ package struct DeadLetterRooms: Sendable {
             found[RoomName(app.webhookRoom)] = Array(app.roomPrefix.utf8)
             if !app.webhookURL.isEmpty { all.insert(RoomName(app.webhookRoom)) }
         }
-        all.formUnion(configuration.postgresOutboxes.map { RoomName($0.failedRoom) })
+        all.formUnion(configuration.postgresOutboxes.flatMap { [RoomName($0.failedRoom), RoomName($0.migratedRoom)] })
         prefixes = found
         written = all
     }

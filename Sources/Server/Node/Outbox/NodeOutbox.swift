@@ -66,7 +66,11 @@ final class NodeOutbox: @unchecked Sendable {
     private func begin() {
         let edge = runtime.gateway.edge
         let shard = runtime.shard
-        var settings = OutboxReader.Settings(name: section.name, failedRoom: RoomName(section.failedRoom))
+        var settings = OutboxReader.Settings(
+            name: section.name,
+            failedRoom: RoomName(section.failedRoom),
+            migratedRoom: RoomName(section.migratedRoom)
+        )
         settings.pollInterval = section.pollInterval
         settings.batchSize = section.batchSize
         settings.payloadLimit = edge.configuration.httpBody

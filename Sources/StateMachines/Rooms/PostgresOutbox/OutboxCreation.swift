@@ -17,6 +17,9 @@ package struct OutboxColumns: Equatable, Sendable {
     /// number of its data file (`pg_relation_filenode`). Both are 0 if there is no sequence.
     package var sequenceOptions: UInt32 = 0
     package var sequenceFile: UInt32 = 0
+    /// The catalog shows that `TRUNCATE … RESTART IDENTITY` has made `sequenceFile`, and that no `ALTER TABLE` has
+    /// rewritten the table since.
+    package var isSequenceFromTruncate = false
 
     package init(table: UInt64, types: UInt64, revision: UInt64) {
         self.table = table
@@ -24,11 +27,16 @@ package struct OutboxColumns: Equatable, Sendable {
         self.revision = revision
     }
 
-    /// Whether the sequence was restarted or restored, so that IDs may be in use again. PostgreSQL then gives the
-    /// sequence a new data file. A change of the sequence's options does that too, so a new file counts only if the
-    /// options are the same.
-    func hasRestartedIDs(since earlier: OutboxColumns) -> Bool {
+    /// Whether the sequence may have been restarted or restored, so that IDs may be in use again. PostgreSQL then gives
+    /// the sequence a new data file. A change of the sequence's options does that too, so a new file counts only if
+    /// the options are the same. `SET LOGGED` still looks like a restart, so this is no proof that a row is new.
+    func mayHaveRestartedIDs(since earlier: OutboxColumns) -> Bool {
         sequenceOptions == earlier.sequenceOptions && sequenceFile != earlier.sequenceFile
+    }
+
+    /// Whether all rows that the table had at `earlier` are certainly gone.
+    func wasTruncated(since earlier: OutboxColumns) -> Bool {
+        isSequenceFromTruncate && sequenceFile != earlier.sequenceFile
     }
 }
 
@@ -50,7 +58,7 @@ package struct OutboxCreation: Equatable, Sendable {
     /// A hash of the row's method and payload that ignores how the JSON is formatted (`JSONFingerprint`). Nil for a
     /// payload that was not read in full, or is not valid JSON.
     package var fingerprint: UInt64?
-    /// The number of the step within its row, from 1. Step 0 is the message that reports a failed row.
+    /// The number of the step within its row, from 1. Step 0 is the record of a failed or migrated row.
     package var step: UInt64 = 0
     /// The row was inserted after its `OutboxReader` had found the table empty, so no earlier reader has published it.
     package var isNew = false
@@ -75,15 +83,10 @@ package struct OutboxCreation: Equatable, Sendable {
         let new = columns
         guard old.types != new.types || old.table == new.table && old.revision != new.revision else { return false }
         if let fingerprint, let other = earlier.fingerprint, fingerprint != other { return false }
-        guard old.createdAtVersion != new.createdAtVersion, !hasOriginalTime else {
+        guard old.createdAtVersion != new.createdAtVersion, !hasOriginalTime, !new.wasTruncated(since: old) else {
             return microseconds == earlier.microseconds
         }
         let shift = (microseconds &- earlier.microseconds).magnitude
-        // Two times in whole seconds can differ by a time zone's offset by chance, which is unlikely with fractions. So
-        // after a restart of the IDs, they count as those of two rows.
-        if min(precision, earlier.precision) == OutboxCreation.second, new.hasRestartedIDs(since: old) {
-            return shift == 0
-        }
         let rest = shift % OutboxCreation.zoneStep
         return shift < OutboxCreation.zoneSpan + precision && min(rest, OutboxCreation.zoneStep - rest) < precision
     }
@@ -92,12 +95,21 @@ package struct OutboxCreation: Equatable, Sendable {
     /// a row is neither published nor skipped, but reported as failed, so that a person can decide.
     package func isAmbiguous(with earlier: OutboxCreation) -> Bool {
         guard microseconds != earlier.microseconds, isMigration(of: earlier) else { return false }
-        if columns.sequenceFile == 0 || columns.hasRestartedIDs(since: earlier.columns) { return true }
+        if columns.sequenceFile == 0 || columns.mayHaveRestartedIDs(since: earlier.columns) { return true }
         if (microseconds &- earlier.microseconds).magnitude < precision { return false }
         // `setval` reuses IDs without a trace, so the time has to vouch for the row too. Round times can be a time zone
         // apart by chance. If all types are the same, the migration may be a mere `GRANT`, so more digits are needed.
         let roundUnit: UInt64 = columns.types == earlier.columns.types ? 1000 : OutboxCreation.second
         return earlier.precision >= roundUnit
+    }
+
+    /// The outcome of a step whose row `isSameRow` as `earlier`, given the `first` outcome of that step. If the row's
+    /// time has moved, the match is never certain, and the outcome makes the reader keep a record of the row.
+    package func outcome(repeating first: PublishOutcome, of earlier: OutboxCreation) -> PublishOutcome {
+        if isAmbiguous(with: earlier) { return .ambiguousRow(first.sourcePosition) }
+        // A row with a refused step is recorded as a failed row anyway, and step 0 is the record itself.
+        guard microseconds != earlier.microseconds, !first.isRefusal, step > 0 else { return first }
+        return .migratedRow(first.sourcePosition)
     }
 
     /// The coarsest power of ten, up to a second, to which the time may have been rounded.
@@ -112,7 +124,7 @@ package struct OutboxCreation: Equatable, Sendable {
         writer.write(columns.createdAtVersion)
         writer.writeVarints(UInt64(columns.sequenceOptions), UInt64(columns.sequenceFile))
         writer.write(fingerprint ?? 0)
-        writer.write(UInt8(isNew ? 1 : 0) | (hasOriginalTime ? 2 : 0))
+        writer.write(UInt8(isNew ? 1 : 0) | (hasOriginalTime ? 2 : 0) | (columns.isSequenceFromTruncate ? 4 : 0))
     }
 
     init(from reader: inout ByteReader) throws(DecodeError) {
@@ -131,5 +143,6 @@ package struct OutboxCreation: Equatable, Sendable {
         let flags = try reader.readByte()
         isNew = flags & 1 != 0
         hasOriginalTime = flags & 2 != 0
+        columns.isSequenceFromTruncate = flags & 4 != 0
     }
 }

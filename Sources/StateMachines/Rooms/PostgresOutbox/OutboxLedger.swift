@@ -46,8 +46,7 @@ struct OutboxLedger: Sendable {
             let earlier = creations[Step(row: receipt.id, number: creation.step)]
             var outcome = receipts[receipt]
             if outcome == nil, let earlier, creation.isSameRow(as: earlier.creation) {
-                let isAmbiguous = creation.isAmbiguous(with: earlier.creation)
-                outcome = isAmbiguous ? .ambiguousRow(earlier.outcome.sourcePosition) : earlier.outcome
+                outcome = creation.outcome(repeating: earlier.outcome, of: earlier.creation)
             }
             // A reader that sends the creation tries again after these refusals.
             if case .appended? = outcome { return outcome }

@@ -44,6 +44,9 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
     /// A row of a PostgreSQL outbox was not published, because it may be a repeat (`OutboxCreation.isAmbiguous`). The
     /// position is the earlier row's `sourcePosition`. Since feature level 6.
     case ambiguousRow(Position)
+    /// Like `ambiguousRow`, but the row is almost certainly a repeat whose time a migration has moved, so it does not
+    /// count as failed. Since feature level 6.
+    case migratedRow(Position)
 
     /// A condition that does not hold is no refusal, and a `StreamReceipt` has its own verdict.
     @inlinable package var isRefusal: Bool {
@@ -57,7 +60,8 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
     /// Where the command's content is stored, as the `MessageOrigin` of a copy names it.
     package var sourcePosition: Position {
         switch self {
-        case .appended(let position), .duplicate(let position), .ambiguousRow(let position): position
+        case .appended(let position), .duplicate(let position): position
+        case .ambiguousRow(let position), .migratedRow(let position): position
         case .scheduled, .duplicateUnknownOffset: MessageOrigin.Source.unknown
         default: MessageOrigin.Source.notStored
         }
@@ -108,6 +112,7 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
             writer.writeVarints(applied, byStandby)
         case .erasureFinished: writer.write(UInt8(17))
         case .ambiguousRow(let at): position(18, at)
+        case .migratedRow(let at): position(19, at)
         }
     }
 
@@ -137,6 +142,7 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
         case 16: self = .copied(applied: try reader.readVarint(), byStandby: try reader.readVarint())
         case 17: self = .erasureFinished
         case 18: self = .ambiguousRow(Position(epoch: try reader.read(), offset: try reader.readVarint()))
+        case 19: self = .migratedRow(Position(epoch: try reader.read(), offset: try reader.readVarint()))
         default: throw .unknown(field: "publish outcome", value: UInt64(tag))
         }
     }

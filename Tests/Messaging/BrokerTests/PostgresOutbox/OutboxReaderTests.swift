@@ -46,7 +46,11 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
     private var hub: Hub { cluster.broker(1).hub }
 
     func makeReader(seed: UInt64, batchSize: Int = 1000, waitsForStandby: Bool = false) -> OutboxReader {
-        var settings = OutboxReader.Settings(name: "shop", failedRoom: RoomName("failed"))
+        var settings = OutboxReader.Settings(
+            name: "shop",
+            failedRoom: RoomName("failed"),
+            migratedRoom: RoomName("migrated")
+        )
         settings.batchSize = batchSize
         settings.waitsForStandby = waitsForStandby
         return OutboxReader(settings, hub: hub, api: self, seed: seed, connect: { self }, report: { _ in })
@@ -66,6 +70,9 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
                     receive?(token.command, .success(.copied(applied: applied, byStandby: 0)))
                 case .success(.appended) where isFull, .success(.duplicate) where isFull:
                     receive?(token.command, .failure(OutboxRefusal("full", isTemporary: false)))
+                case .success(.migratedRow(let position)):
+                    let refusal = OutboxRefusal("", isTemporary: false, cause: .refused(.migratedRow(position)))
+                    receive?(token.command, .failure(refusal))
                 case .success(let outcome): receive?(token.command, .success(outcome))
                 case .failure(let error):
                     receive?(token.command, .failure(OutboxRefusal("\(error)", isTemporary: true, cause: error)))
@@ -421,6 +428,38 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         let published: UInt64 = room == "a" && !isTooLarge ? 1 : 0
         expectSame([reader.figures.rows, reader.figures.failedRows], [published, 1 - published])
         #expect(scene.cluster.texts(in: "a").count + scene.cluster.texts(in: "failed").count == 1)
+    }
+
+    /// Each case is how far the migration moves the row's time, and whether another reader takes over.
+    @Test(arguments: [0, 3_600_000_000] as [Int64], [false, true])
+    func `a skipped row is recorded once if its time has moved, and does not count as failed`(
+        shift: Int64,
+        changesReader: Bool
+    ) throws {
+        let scene = try OutboxScene(["a"])
+        scene.table[0].creation = OutboxCreation(microseconds: 1, columns: .init(table: 1, types: 1, revision: 1))
+        scene.table[0].creation?.columns.sequenceFile = 1
+        scene.locked = [1]
+        var reader = scene.makeReader(seed: 1)
+        scene.run(reader, milliseconds: 1000)
+        for seed in 2...3 as ClosedRange<UInt64> {
+            scene.table[0].key.digest[0] += 1
+            scene.table[0].creation?.microseconds += shift
+            scene.table[0].creation?.columns.types += 1
+            scene.table[0].creation?.columns.createdAtVersion += 1
+            scene.locked = []
+            scene.isDown = seed == 2
+            if changesReader {
+                reader.stop()
+                reader = scene.makeReader(seed: seed)
+            }
+            scene.run(reader, milliseconds: 3000)
+        }
+        #expect(scene.table.isEmpty)
+        #expect(try scene.messages(in: "a") == ["1"])
+        #expect(try scene.messages(in: "migrated").count == (shift == 0 ? 0 : 1))
+        #expect(scene.cluster.texts(in: "failed").isEmpty)
+        #expect(reader.figures.failedRows == 0)
     }
 
     @Test func `a row that follows an empty table is new, although it could be an earlier one migrated`() throws {

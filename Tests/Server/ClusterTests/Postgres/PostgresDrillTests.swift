@@ -33,6 +33,7 @@ extension RealProcesses {
                 "shifted_whole_seconds",
                 "unlogged_partition"
             )
+            try await run("rewritten_sequence", "reused_id_after_setval", "advised_migration")
         }
 
         @Test func `erasure reaches the records of failed rows`() async throws {

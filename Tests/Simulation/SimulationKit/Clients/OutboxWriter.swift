@@ -68,13 +68,19 @@ final class OutboxWriter: Client {
     private var badRows = 0
     /// How often a row has been in the table when a migration rewrote the sequence. Each time, it may be reported.
     private var ambiguousRows = 0
+    /// How often a row has been in the table during any migration.
+    private var migratedRows = 0
 
     override var isIdle: Bool { openTransactions == 0 }
     override var state: String { table.first.map { "the outbox has \(table.count) rows, from \($0.key.id) on" } ?? "" }
 
     override init(_ simulation: Simulation) {
         var random = Xoshiro256(seed: SplitMix64.mix(simulation.scenario.seed &+ 7))
-        var settings = OutboxReader.Settings(name: "shop", failedRoom: RoomName("outbox:failed"))
+        var settings = OutboxReader.Settings(
+            name: "shop",
+            failedRoom: RoomName("outbox:failed"),
+            migratedRoom: RoomName("outbox:migrated")
+        )
         settings.batchSize = random.pick([2, 7, 1000])
         settings.waitsForStandby = random.chance(1, in: 2)
         self.settings = settings
@@ -133,6 +139,7 @@ final class OutboxWriter: Client {
     private func migrate() {
         (columns.types, columns.revision) = (columns.types + 1, columns.revision + 1)
         columns.createdAtVersion += 1
+        migratedRows += table.count
         if random.chance(1, in: 4) {
             columns.sequenceFile += 1
             ambiguousRows += table.count
@@ -230,6 +237,10 @@ final class OutboxWriter: Client {
         let reports = simulation.messages.messages(of: settings.failedRoom).count
         if reports > badRows + ambiguousRows || mustDrain && reports < badRows {
             simulation.fail("the outbox has reported \(reports) failed rows of \(badRows)")
+        }
+        let records = simulation.messages.messages(of: settings.migratedRoom).count
+        if records > migratedRows {
+            simulation.fail("the outbox has recorded \(records) migrated rows of \(migratedRows)")
         }
         if mustDrain, !expected.isEmpty { simulation.sometimes.note(.outboxExact) }
     }
