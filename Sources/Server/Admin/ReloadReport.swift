@@ -6,9 +6,11 @@ package struct ReloadReport: AdminReport, Equatable, Sendable {
     /// Why the application's settings (namespaces, webhooks and so on) cannot be reloaded, and need a restart. They
     /// depend on each other, so a node reloads all of them or none.
     package var obstacle: String?
+    /// The names of the changed settings that are in effect, or would be in a dry run.
     package var applied: [String] = []
-    /// These take effect once more than half of the members have them in their files.
+    /// The names of the settings that take effect once more than half of the members have them in their files.
     package var waitingForMajority: [String] = []
+    /// The names of the changed settings that take effect only when the node restarts.
     package var waitingForRestart: [String] = []
     package var warnings: [String] = []
     /// How many of this node's clients would lose access to a room that they are in. Only for a dry run.

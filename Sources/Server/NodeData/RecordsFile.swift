@@ -47,6 +47,7 @@ package struct RecordsFile {
         _ rows: [ClusterRecords.Change.Row]
     ) {
         isSaved = false
+        // If the revocations have grown or shrunk by more than the second file may hold, write all records instead.
         let growth = abs(records.revocations.byteCount - former.revocations.byteCount)
         guard base != nil, records.revision > former.revision, growth < RecordsFile.changedBytesMax else {
             return base = nil

@@ -15,6 +15,7 @@ package protocol NodeStart: Sendable {
     var mayFound: Bool { get }
     /// The node only serves a backup for inspection, so it does not publish scheduled messages.
     var isBackupViewer: Bool { get }
+    /// When the node began to start, on the monotonic clock.
     var started: Instant { get }
     /// The maximum number of files and sockets that the process may have open.
     var descriptorLimit: UInt64 { get }
@@ -25,7 +26,8 @@ extension NodeStart {
     /// Whether the node joins a cluster, instead of founding one, if its data directory is empty.
     package var joinsIfEmpty: Bool { !mayFound && (!join.isEmpty || configuration.discoveryName != nil) }
 
-    /// The logs whose entries may be acknowledged before they are synced.
+    /// The logs whose entries may be acknowledged before they are synced. After a power cut, these logs are *in doubt*:
+    /// they may lack acknowledged entries.
     package var unsyncedLogs: LogDoubt {
         configuration.log.sync != .always ? .all : configuration.keys.sync != .always ? .keys : .none
     }

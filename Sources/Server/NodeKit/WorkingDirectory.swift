@@ -1,6 +1,6 @@
 import Glibc
 
-/// The directory in which the process was started.
+/// The process's working directory. It is read once, at first use, so a later `chdir` does not change it.
 package enum WorkingDirectory {
     static let path: String = {
         guard let text = getcwd(nil, 0) else { return "." }

@@ -1,6 +1,6 @@
 /// Revokes a user's tokens.
 package struct RevocationRecord: Equatable, Sendable {
-    /// Tokens that were issued up to this time are revoked.
+    /// The time of the revocation, in milliseconds since 1970. Tokens that were issued up to this time are revoked.
     package let since: Timestamp
     /// By this time they have all expired, and the record may be removed.
     package let until: Timestamp

@@ -3,9 +3,12 @@ import Primitives
 import Raft
 import Rooms
 
-/// Maintains a partition's *folded* messages: those of editable rooms, with their changes applied. To keep them within
-/// their memory limit, it spills the least recently changed ones to the log. It also replays any retained history that
-/// is not folded yet.
+/// Maintains a partition's *folded* messages: those of editable rooms, with their changes applied. It has two jobs:
+///
+/// - *Evicting* keeps the messages within their memory limit, by *spilling* the least recently changed ones. Their
+///   bodies go into the log in a `SpillRecord`, and replicas keep only their location in memory.
+/// - *Replaying* builds the folded messages that a room lacks, such as those from before it became editable. It reads
+///   the room's history and applies the changes (`FoldReplay`). The results reach the replicas as spill records too.
 final class FoldKeeper {
     private enum Replaying {
         case idle
@@ -94,7 +97,8 @@ final class FoldKeeper {
     /// - Parameter subject: nil for a record that a `LogSweep` copies from the oldest part of the log. `writes` need
     ///   not track those, because a rewrite for erasures never begins during a sweep.
     func write(_ record: SpillRecord, as subject: FoldWrites.Subject?) {
-        // A buffer that grew by doubling would be half empty, and the log keeps it in memory until it is flushed.
+        // Size the entry's buffer in advance. A buffer that grew by doubling could be half empty, and the log keeps it
+        // in memory until the entry is flushed.
         let bytes = record.bodyBytes + FoldKeeper.recordOverhead
         if let subject {
             write(subject, bytes: bytes) { $0.spill(record) }

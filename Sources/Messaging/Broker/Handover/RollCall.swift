@@ -6,8 +6,9 @@ import Primitives
 /// roll says that the clients' run has ended.
 ///
 /// Each ownership begins with an empty roll. A run joins it when its relay has registered with the owner. It ends when
-/// its node reports another run, or has lost its link and been silent for the length of the lease. Runs from before a
-/// restore, a recovery or a promotion never report, so they need no rule of their own.
+/// its node reports another run, or has lost its link and been silent for a grace period, the *lease*. The lease is
+/// `Owner.runLease`: `keys.waiter_lease` for keys, and normally 3 s for rooms. Runs from before a restore, a recovery
+/// or a promotion never report, so they need no rule of their own.
 struct RollCall {
     private struct Row {
         let node: NodeID
@@ -36,7 +37,7 @@ struct RollCall {
 
     var age: Interval { context.now - begunAt }
 
-    /// Whether every member that is alive has reported.
+    /// Whether every member that is alive has reported. A *stranger* has a link, but is not a member.
     var isComplete: Bool {
         context.peers.allSatisfy { peer in
             !peer.isUp || peer.isSuspected || hasRow(for: peer.id) || context.isStranger(peer.id)

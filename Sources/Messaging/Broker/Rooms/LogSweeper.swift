@@ -74,7 +74,10 @@ final class LogSweeper {
         return true
     }
 
-    /// Continues the sweep with the next part of the log. The messages below `upTo` have just been moved.
+    /// Continues the sweep with the next part of the log. The owner calls this when it has applied a *move*, the
+    /// command that writes the retained messages of the entries below `upTo` again. A new sweep passes 0.
+    ///
+    /// If an entry below `upTo` is still needed (`logFloor` is lower), the sweep ends as incomplete.
     func continueSweep(movedBelow upTo: LogIndex) {
         guard owner.isServing, let end = sweep.end else { return }
         guard owner.state.logFloor >= upTo, owner.state.logFloor <= end,
@@ -90,11 +93,12 @@ final class LogSweeper {
         }
     }
 
-    /// Limits both the messages that one step of a sweep visits and the rooms that one command moves. It is checked
-    /// between entries.
+    /// Serves as two limits: on the messages that one call of `proceed` examines, and on the rooms whose messages go
+    /// into one move command. Both are checked only between log entries, so one entry can exceed them.
     private static let sweepStep = 2048
 
-    /// Returns the units of work.
+    /// Collects the retained messages in `entries`. Writes a move command once it has collected enough or reached the
+    /// sweep's end, and otherwise schedules the next call. Returns the work done, in the units of `WorkBudget`.
     private func proceed(_ begun: LogSweep, _ entries: ArraySlice<Entry>?) -> Int {
         guard let end = sweep.end else { return 0 }
         // The log was compacted in the meantime, or the disk failed. A later sweep tries again.

@@ -112,7 +112,8 @@ final class FollowSource {
     }
 
     /// Adds the commands that make these keys of the target equal to the source's. Returns the size of each key's
-    /// dump, summed over `databases`.
+    /// dump, summed over `databases`. Every key is read in all of `databases`, because the node's report of a change
+    /// does not name the key's database.
     func read(_ keys: [[UInt8]], in databases: [Int], into writes: inout GuardedWrites) throws(FollowFailure)
         -> [[UInt8]: Int]
     {

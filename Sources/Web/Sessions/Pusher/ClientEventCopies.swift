@@ -18,6 +18,7 @@ struct ClientEventCopies {
         let room: RoomName
         let time: Timestamp
 
+        /// Passes the event to the webhook's feed, even if its publish has failed. `result` only supplies the position.
         func write(after result: Result<PublishOutcome, RequestError>) {
             let source = MessageOrigin.Source(room: room, position: position(in: result), time: time)
             let users = sender.map { [UserKey(user: Array($0.user))] } ?? []

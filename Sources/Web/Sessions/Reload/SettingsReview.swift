@@ -29,8 +29,8 @@ struct SettingsReview {
     private let newDeadLetterRooms: Set<RoomName>
     /// Caches whether each origin is allowed, because the check is slow and many clients share an origin.
     private var allowedOrigins: [String: Bool] = [:]
-    /// Caches whether the access rules differ, by the pair of a room's former and new namespace row. That comparison is
-    /// slow too, and the same for many clients.
+    /// Caches whether a room's access rules have changed. That comparison is slow too, and the same for many clients.
+    /// The key is two *rows*: the index of the room's namespace in `former`, and its index in `namespaces`.
     private var changedAccess: [SIMD2<Int32>: Bool] = [:]
 
     init(of new: GatewayConfiguration, for edge: ClientEdge) {
@@ -99,6 +99,8 @@ struct SettingsReview {
         guard let new = pusherApps[old.id]?.settings, new.key == old.key else {
             return Disconnect(.unknownApp, "no [[pusher_app]] has this key any more")
         }
+        // A session signs up for subscription counts when it subscribes, so it has to subscribe again if that setting
+        // changes. A new need to log in matters only if the app shares its rooms with clients of other protocols.
         let keepsCounts = new.announcesCounts == old.announcesCounts || session.memberships.isEmpty
         let keepsChannels = new.roomPrefix == old.roomPrefix && keepsCounts
         return keepsChannels && !(needsLogin(session.identity) && new.sharesRooms) ? nil : .forceReconnect

@@ -1,8 +1,9 @@
 /// The alert conditions about disks, memory, CPU and connections.
 ///
 /// In each `Condition`, `for:` and `window:` are in seconds, and `run:` is the command that shows the cause.
-/// `.increase` and `.delta` cover one minute unless they have a `window:` (see `Signal`), so 12 stalled seconds are
-/// 20% of the time. Shared signals, such as `freeDisk` and `saturated`, are defined in `ConditionGroup`.
+/// `.increase` and `.delta` cover one minute unless they have a `window:` (see `Signal`). That is why
+/// `NodeStalling` tests for 12 seconds, which is 20% of a minute. `DiskFilling` multiplies the growth in ten minutes by
+/// 24 to predict four hours. Shared signals, such as `freeDisk` and `saturated`, are defined in `ConditionGroup`.
 ///
 /// As in PromQL, a comparison keeps the values for which it holds, so `x.above(a).above(b)` means that `x` exceeds
 /// both `a` and `b`.
