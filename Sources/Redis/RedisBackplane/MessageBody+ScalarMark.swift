@@ -1,10 +1,12 @@
 import JSON
 import Rooms
 
-// A `ScalarMark` is a few bytes of whitespace that flag a payload which arrived in base64 and is a JSON scalar, such as
-// `123`. The publisher may have meant text, so `/ws` presents such a payload as text.
+// A publisher can send a payload in base64 that decodes to a JSON scalar, such as `123`. The publisher may have meant
+// text, so `/ws` sends that payload as `{"type":"message","content":"123"}` instead of a bare `123`. A `ScalarMark`
+// flags such a message.
 //
-// The mark is normally in the message's tags. Other programs read the messages in Redis, however, and adding tags would
+// The mark is a few bytes of whitespace, which JSON parsers skip. It normally follows the opening brace of the JSON
+// object that holds the message's tags. Other programs read the messages in Redis, however, and adding tags would
 // change a message's format. In Redis, a message without tags of its own therefore carries the mark at the end of its
 // payload. These methods move the mark between the two places.
 

@@ -236,9 +236,12 @@ final class RelayedRooms {
             HubMessage.FormerEpoch(epoch: $0.epoch, end: $0.offset)
         }
         if !room.isStored, room.epoch != 0, room.epoch != reply.head.epoch {
-            // The owner reports an epoch even for a best-effort room, but its subscribers have no position to reset.
-            // The new epoch may still have stored messages, for example if the owner has learned of a change of the
-            // delivery class before this node. Registering again from the first offset delivers them all.
+            // The room is best-effort according to this node's settings, and its epoch has changed. (The owner reports
+            // an epoch for every room.) Subscribers of a best-effort room have no position, so they need no
+            // `resetNotice`.
+            //
+            // The owner may already store the room's messages, for example if it has learned of a change of the
+            // delivery class before this node. Registering again from the first offset delivers those messages.
             rooms[name]?.epoch = reply.head.epoch
             rooms[name]?.next = reply.head.first
             notify(.resumed(name, epoch: reply.head.epoch, next: reply.head.first), hubs: room.hubs)

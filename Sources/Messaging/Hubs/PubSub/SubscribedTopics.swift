@@ -2,7 +2,7 @@ import Primitives
 import Rooms
 
 /// The rooms and patterns that have subscribers at a hub. `SubscriberCensus` polls their changes, and reports them to
-/// the key partitions.
+/// the key partitions, which need them for the result of a script's `PUBLISH`.
 package struct SubscribedTopics {
     package enum Topic {
         case room(RoomName)
@@ -22,7 +22,7 @@ package struct SubscribedTopics {
         }
     }
 
-    /// From now on, `takeChanges` must be called regularly.
+    /// Starts to record changes. They pile up until `takeChanges` is called, so call that regularly.
     package func startWatching() {
         registry.changedRooms = []
         patterns.changedPatterns = []

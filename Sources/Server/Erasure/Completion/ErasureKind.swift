@@ -11,7 +11,7 @@ enum ErasureKind {
     /// A caller has asked for a room's messages, or a user's.
     case roomOrUser
     /// A search has found the messages, or has requested an erasure of nothing, which forces a rewrite of the
-    /// partition's log.
+    /// partition's log. The rewrite removes the bytes of expired messages, which a search cannot find.
     case search
 
     init(of record: ErasureRecord) {

@@ -107,7 +107,8 @@ package struct RecordUsage {
 
 /// How near the keys are to the two limits at which writes are refused.
 package struct KeyMemory {
-    /// The share of `maxmemory` in use. See `BrokerStatus.Keys.limitUsage`.
+    /// The share of `maxmemory` in use, or 0 if there is no limit or keys can be evicted to stay below it. See
+    /// `BrokerStatus.Keys.limitUsage`.
     var ofSetting: Double
     /// The keys' size as a share of the most that the node's memory can hold. See `MemoryWatch.usage`.
     var ofNode: Double

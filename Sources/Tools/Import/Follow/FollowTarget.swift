@@ -3,8 +3,9 @@ import RedisImport
 
 /// The Redis or Valkey server that `vencejo export --follow` keeps up to date.
 ///
-/// Keys are written in batches, by a script that refuses to write if anybody else has (`GuardedWrites`). The script
-/// keeps a *record* in a key on the server, which includes the server's `run_id` and the number of the last batch.
+/// A Lua script writes the keys in batches (`GuardedWrites`). The script refuses a batch if another client has written
+/// to the server since the previous batch. It keeps a *record* in a key on the server, which includes the server's
+/// `run_id` and the number of the last batch.
 final class FollowTarget {
     private(set) var client: BlockingRedisClient
     private let script: [UInt8]
@@ -103,6 +104,9 @@ final class FollowTarget {
 
     /// Sends a batch, and throws `conflict` if somebody else has written. An empty batch with the default `start` only
     /// makes that check.
+    ///
+    /// - Parameter start: the state in which the script may find the server: `.unchanged` since the last batch,
+    ///   `.unused` (without a record), `.restarted` with keys, or `.emptied` of all keys.
     func write(_ writes: GuardedWrites, _ start: GuardedWrites.Start = .unchanged) throws(FollowFailure) {
         if start != .unchanged || !writes.changes.isEmpty {
             sent += 1

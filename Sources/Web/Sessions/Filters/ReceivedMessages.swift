@@ -1,8 +1,9 @@
 import Rooms
 
-/// Remembers which messages a subscriber has received, so that it gets only the changes to those. It serves
-/// subscriptions with `vencejo.filter_changes`, which have a filter and are *folded*: they start with whole messages
-/// that have their changes applied.
+/// Remembers which messages have passed a subscriber's filter, so that the subscriber gets the changes (edits, appends
+/// and removals) to those messages, and is spared the changes to all others. This serves subscriptions with
+/// `vencejo.filter_changes`, which have a filter and are *folded*: they start with whole messages that have their
+/// changes applied.
 struct ReceivedMessages {
     enum Verdict {
         case pass, skip
@@ -19,7 +20,8 @@ struct ReceivedMessages {
     /// cover it.
     private static let offsetsMax = 4096
 
-    /// The subscriber may have any message up to this offset, from an earlier subscription for example.
+    /// Up to this offset, `offsets` is incomplete: the subscriber might have a message that is not listed there, from
+    /// an earlier subscription for example.
     private var unknownThrough: UInt64
     private var offsets: Set<UInt64> = []
 
