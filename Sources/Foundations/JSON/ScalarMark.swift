@@ -1,6 +1,7 @@
-/// Marks a message whose payload arrived in base64 and is a JSON scalar, such as `123`. The publisher may have meant
-/// text that only happens to be valid JSON, so `/ws`, the plain WebSocket protocol, sends a marked payload as it sends
-/// other text: as `{"type":"message","content":"123"}` instead of a bare `123` (see `Base64JSON`).
+/// Marks a message whose payload was published in base64 (in the field `b64data`) and is a JSON scalar, such as `123`.
+/// The publisher may have meant text that only happens to be valid JSON. So `/ws`, the plain WebSocket protocol, sends
+/// a marked payload as it sends other text: as `{"type":"message","content":"123"}` instead of a bare `123` (see
+/// `Base64JSON`).
 ///
 /// The mark is whitespace, which JSON parsers skip and nodes of every version carry along. It follows the opening brace
 /// of the message's tags. In the external Redis of Redis mode, a message without tags of its own may have the mark at

@@ -7,8 +7,11 @@ import NodeKit
 /// The audit logs of a node. Each has its own files, so that a flood of client events cannot rotate out the log of
 /// admin commands. A log that is turned off is nil.
 package final class AuditTrail: Sendable {
+    /// Records operators' commands, and changes to Redis users.
     package let commands: AuditLog?
+    /// Records commands on the Redis keys that have a prefix in `admin.audit_keys`.
     package let keys: AuditLog?
+    /// Records the requests that permissions or limits have denied.
     package let denials: AuditLog?
     private let openedRooms = RankedLock<AuditLog?>(.registry, nil)
     /// Opens the log at `admin.audit_log` plus `suffix`. Returns nil if that setting is empty. With `countsRepeats`,
@@ -46,6 +49,7 @@ package final class AuditTrail: Sendable {
         try openRooms(for: configuration)
     }
 
+    /// Records who publishes to and reads `retained` rooms.
     package var rooms: AuditLog? { openedRooms.withLock { $0 } }
     package var all: [AuditLog] { [commands, rooms, keys, denials].compactMap { $0 } }
 

@@ -10,7 +10,8 @@ import Rooms
 
 /// The work of `vencejo erase`: erases messages and their copies, and waits until they have left the disks.
 ///
-/// The output calls every copy a *dead letter*. An `ErasureSweep` searches all partitions for the copies, and for a
+/// A *copy* is a message that the cluster has made from another, such as a dead letter or the record of a failed outbox
+/// row. The output calls all of them dead letters. An `ErasureSweep` searches all partitions for the copies, and for a
 /// user's messages. See docs/operations/erasure.md.
 package struct ErasureJob {
     package enum Subject: Sendable {
@@ -130,9 +131,9 @@ package struct ErasureJob {
     /// Lists the places where the nodes may have copies that the job neither finds nor waits for.
     static func unchecked(for subject: Subject?) -> [String] {
         var places = ["the logs of key partitions, for what Redis scripts published below feature level 5"]
-        // Dead letters from below level 6 have no `MessageOrigin`, so the search recognizes a former dead-letter room
-        // by its 16 oldest messages. It misses the room if the dead letters there have expired, or if they all come
-        // after 16 other messages.
+        // A room that is no longer configured for dead letters may still hold some. Those from below level 6 have no
+        // `MessageOrigin` to reveal them. So the search reads the 16 oldest messages of such a room, and reads on only
+        // if one is a dead letter. It misses dead letters that have expired, or that all come after 16 other messages.
         places.append(
             "from below feature level 6: dead letters of a former webhook or dead_letter_room that have expired or "
                 + "follow other messages"
@@ -177,6 +178,8 @@ package struct ErasureJob {
         // The partitions record the erasure before the sweep searches them. Otherwise a scheduled message or a dead
         // letter could be published to a place that the sweep has already passed.
         for partition in targets {
+            // A preview erases nothing. It counts the messages, and returns the room's current and former epochs. The
+            // record of a single message needs those, because a dead letter names its source by epoch and offset.
             var answer = try await client.ask("preview", query, of: partition)
             if case .message = subject { epochs = answer.epochs }
             if !isDryRun { answer = try await client.ask("erase", query, of: partition) }
@@ -223,6 +226,8 @@ package struct ErasureJob {
     }
 
     /// Waits for the files of one region, and prints the obstacles when they change, at most every two seconds.
+    ///
+    /// - Parameter since: a time on the nodes' clocks. The wait covers everything that was erased before it.
     private func wait(for client: inout ErasureClient, since: Timestamp, partitions: Int, until deadline: Instant)
         async throws -> [ErasureObstacle]
     {

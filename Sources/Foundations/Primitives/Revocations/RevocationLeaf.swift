@@ -1,4 +1,5 @@
-/// A summary of the rows of a leaf, a page or a whole `RevocationTable`, which saves reading them.
+/// A summary of the rows of a leaf, a page or a whole `RevocationTable`, which saves reading them. That table holds
+/// the token revocations, with one row per user. It is a tree of 128 *pages*, each of which has 128 *leaves* of rows.
 struct RevocationTotals: Equatable, Sendable {
     var count = 0
     /// The total size of the users' names and the encoded records.

@@ -5,8 +5,10 @@ import Rooms
 
 /// The part of a relay that keeps the acknowledgements of this node's named consumers (those whose position, or
 /// *cursor*, the cluster stores) until the partition's log has them. The acknowledgements are sent in batches, one
-/// batch at a time. A batch is repeated until an owner confirms it with a *receipt*, which the relay requests by an
-/// empty `subscribers` message after the batch.
+/// batch at a time. A batch is repeated until an owner confirms it with a *receipt*.
+///
+/// Receipts reuse the `subscribers` message, which normally reports subscriber counts and is answered by `noted`. The
+/// relay sends an empty one after the batch, and the owner holds back its answer until the batch is applied.
 final class CursorRelay {
     /// A caller of `save` that waits for `.cursorsSaved`.
     private typealias Waiter = (hub: Int, token: UInt64)
@@ -42,8 +44,9 @@ final class CursorRelay {
     /// - The update that creates a cursor when its consumer first subscribes (a *start*, see `CursorStarts`). The hub
     ///   reads the cursor back, and repeats the update until the cursor is stored or the subscribe times out.
     /// - A count of failed attempts at a message.
-    /// - An acknowledgement by a consumer with limited attempts, so that no other consumer of the cursor turns the
-    ///   message into a dead letter meanwhile. The hub also sends an ordinary update, in case the urgent one is lost.
+    /// - An acknowledgement by a consumer whose messages become dead letters after `max_attempts`, so that no other
+    ///   consumer of the cursor turns the message into one meanwhile. The hub also sends an ordinary update, in case
+    ///   the urgent one is lost.
     func note(_ update: CursorUpdate, isUrgent: Bool) {
         var update = update
         update.consumer = known(update.consumer)

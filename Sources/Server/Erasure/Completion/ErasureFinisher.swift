@@ -126,6 +126,7 @@ package struct ErasureFinisher {
         }
         swept = marks.mapValues(\.number)
         nextSweep = MonotonicClock.now() + (MonotonicClock.now() - start) * ErasureFinisher.restPerSearch
+        // The survey updates `client.time`. The round waits for everything that was erased before that time.
         await client.survey()
         round = round ?? Round(marks: marks, files: CleanFiles(since: client.time, partitions: partitions))
     }

@@ -19,6 +19,9 @@ extension GatewayConfiguration {
 
     /// The settings that all shards have in common: the values from `configuration`, and the objects that the shards
     /// share, such as counters, audit logs and token keys. A reload calls this with the new configuration.
+    ///
+    /// The quotas per user and per address are left out, because those in `setup` have the rates from the node's start.
+    /// A reload makes new ones (`EdgeSettings`).
     init(_ configuration: ClusterConfiguration, _ setup: NodeSetup, _ quotas: ClusterQuotas) {
         self.init(configuration)
         nodeName = setup.own.id

@@ -14,7 +14,8 @@ import RESP
 final class KeySampler: Sendable {
     private typealias Command = (database: Int, words: [[UInt8]])
 
-    /// The values of an alert's `kind` label for which a sample is taken.
+    /// The kinds of traffic (`TrafficMeasure`) that call for a sample, if an alert such as `TrafficFell` has one in its
+    /// `kind` label. The alerts `KeysMemoryHigh` and `KeysMemoryFull` always call for a sample.
     private static let kinds = [
         "redis_workers", "redis_commands", "cache_hits", "cache_misses", "expiries", "keys", "keys_memory",
     ]

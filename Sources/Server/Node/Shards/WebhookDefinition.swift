@@ -12,16 +12,17 @@ struct WebhookDefinition: Equatable, Sendable {
     let room: RoomName?
     /// The keys that sign requests: those of the current secret, then those of the previous one.
     private let keys: [[UInt8]]
-    /// True if the secret lacks the prefix `whsec_`. Requests then carry two signatures: one keyed with the secret as
-    /// written, and one with the secret decoded as base64, as Standard Webhooks libraries do. A receiver that compares
-    /// the whole header with its own signature refuses such a request, so `Webhook` then tries again with only the
-    /// first signature.
+    /// True if the secret lacks the prefix `whsec_`, and has enough base64 characters to make a second key. Requests
+    /// then carry two signatures: one keyed with the secret as written, and one with the secret decoded as base64, as
+    /// Standard Webhooks libraries do. A receiver that compares the whole header with its own signature refuses such a
+    /// request, so `Webhook` then tries again with only the first signature.
     private let signsTwice: Bool
     private let app: ClusterConfiguration.PusherApp?
     /// Nil unless the webhook delivers the events of a Pusher app.
     let pusher: PusherWebhookFormat?
 
-    /// Returns the configured webhooks, except those that have neither a signing key nor a Pusher app.
+    /// Returns the configured webhooks, except those that have neither a signing key nor a Pusher app. That is only a
+    /// safeguard: `validateWebhookSecrets` already rejects a node's configuration if a `[[webhook]]` has no key.
     static func all(in configuration: ClusterConfiguration) -> [WebhookDefinition] {
         let apps = Dictionary(configuration.pusherApps.map { ($0.id, $0) }) { first, _ in first }
         return configuration.allWebhooks.map { hook in

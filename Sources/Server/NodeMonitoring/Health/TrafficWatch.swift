@@ -12,7 +12,10 @@ package final class TrafficWatch: Sendable {
 
     /// Gives `judge` a new sample of the metrics, and stores its findings in `changes`.
     ///
-    /// - Parameter uptime: the time of the sample, in seconds since sampling began.
+    /// - Parameters:
+    ///   - isReady: false if the node is not ready for clients, as during a drain. The judge then forgets its earlier
+    ///     samples, because the traffic changes without any fault.
+    ///   - uptime: the time of the sample, in seconds since sampling began.
     package func observe(_ snapshot: MetricSnapshot, with judge: inout TrafficJudge, isReady: Bool, uptime: Int) {
         judge.observe(isReady: isReady, uptime: uptime) { metric, label in
             snapshot.samples(named: metric).map { sample in (label.flatMap { sample.labels[$0] } ?? "", sample.value) }

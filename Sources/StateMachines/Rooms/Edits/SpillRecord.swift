@@ -117,7 +117,8 @@ package struct LoadedMessage: Sendable {
         self.body = body
     }
 
-    /// Whether `change` and the message that it changes fit into one log entry, which they have to share.
+    /// Whether `change` and the message that it changes fit into one log entry, which they have to share. Each of the
+    /// two commands has the room's name, and 256 bytes are reserved for their other fields.
     static func fits(messageBytes: Int, beside change: PublishCommand) -> Bool {
         messageBytes + change.body.count + 2 * change.room.count + 256 <= RoomEntryWriter.commandBytesMax
     }
@@ -173,6 +174,8 @@ package struct ChangedMessage: Hashable, Sendable {
 extension PublishCommand {
     /// Decodes a command that a relay has sent. Nil unless it is a change to a message.
     fileprivate init?(changeIn command: ArraySlice<UInt8>) {
+        // A command from a PostgreSQL outbox begins with a stamp. The publish that follows begins with its flags, whose
+        // five lowest bits only say which optional fields it has.
         let content = OutboxStamp.content(of: command) ?? command
         guard let flags = content.first, flags & ~31 == PublishCommand.changeFlag,
             let change = content.withUnsafeBytes({ try? PublishCommand(decoding: $0, of: content) })

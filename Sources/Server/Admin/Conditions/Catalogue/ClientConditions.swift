@@ -3,10 +3,12 @@
 /// In each `Condition`, `for:` and `window:` are in seconds, and `run:` is the command that shows the cause.
 /// `events:` lists the kinds of events that may name the cause, which `vencejo status` then shows.
 ///
-/// `.increase` and `.delta` cover one minute unless they have a `window:` (see `Signal`). As in PromQL, a comparison
-/// filters series and keeps their values, so `x.above(a).above(b)` means that `x` exceeds both `a` and `b`. `seconds`
-/// and `ratio` return the configured value of an objective in `[slo]`. They are defined in `ConditionGroup`, as are
-/// shared signals such as `degraded` and `failing`.
+/// `.increase` and `.delta` cover one minute unless they have a `window:` (see `Signal`). With `offset:`, the window
+/// ended that many seconds ago. As in PromQL, a comparison filters series and keeps their values, so
+/// `x.above(a).above(b)` means that `x` exceeds both `a` and `b`. `on:` pairs the series that agree in the given label.
+///
+/// `seconds` and `ratio` return the configured value of an objective in `[slo]`. They are defined in `ConditionGroup`,
+/// as are shared signals such as `degraded` and `failing`.
 enum ClientConditions: ConditionGroup {
     static let all: [Condition] = [
         Condition(
@@ -29,6 +31,7 @@ enum ClientConditions: ConditionGroup {
             "BroadcastSpike",
             .info,
             "Broadcasts on {node} have risen fivefold within two minutes",
+            // A rise does not count in a node's first three minutes, or if the node has just gained many connections.
             when: .increase("broadcasts_total").above(6000)
                 .above(.increase("broadcasts_total", offset: 120).above(0).times(5))
                 .and(.metric("process_uptime_seconds").above(180))
