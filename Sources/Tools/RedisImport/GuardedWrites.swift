@@ -64,6 +64,8 @@ package struct GuardedWrites {
     }
 
     /// Adds an `HSET` or `HPEXPIREAT` as several commands, because Lua passes only a few thousand arguments to one.
+    ///
+    /// - Parameter words: `HSET key field value …` or `HPEXPIREAT key time FIELDS count field …`.
     private mutating func addInParts(_ words: [[UInt8]]) {
         let isExpiry = words[0] != Array("HSET".utf8)
         for start in stride(from: isExpiry ? 5 : 2, to: words.count, by: 1000) {

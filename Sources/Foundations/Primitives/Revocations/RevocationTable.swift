@@ -28,7 +28,7 @@ package struct RevocationTable: Equatable, Sendable {
     package var count: Int { totals.count }
     /// The total size of the users' names and the encoded records.
     package var byteCount: Int { totals.bytes }
-    /// A hash of all rows, for comparing tables.
+    /// A hash of all rows, for comparing tables: the wrapping sum of the leaves' digests.
     package var digest: UInt64 { totals.digest }
 
     /// The share of `usersMax` or of `bytesMax` that is used, whichever is larger. At 1, revocations of further users

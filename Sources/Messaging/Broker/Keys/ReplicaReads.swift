@@ -87,10 +87,13 @@ final class ReplicaReads {
         relay.mark()
     }
 
-    /// Runs the batch on the replica. Returns nil if the replica is busy or behind, and for a batch that only the owner
-    /// can answer: a script, a slow read, or any read while `keymiss` notifications are on. The owner also gets a read
-    /// of a key whose deadline has passed by the clock, but not yet by the timestamps of the applied entries (see
-    /// `ReadClock`).
+    /// Runs the batch on the replica. Returns nil in these cases, which leaves the batch to the owner:
+    ///
+    /// - The replica is busy with a slow command.
+    /// - The replica has not yet applied the entry at `shown`, or the entry that sets the cluster's feature level.
+    /// - The batch has a script or a slow read, or `keymiss` notifications are on.
+    /// - The batch reads a key whose deadline has passed by the clock, but not yet by the timestamps of the applied
+    ///   entries (see `ReadClock`).
     private func run(_ batch: ArraySlice<UInt8>, on keys: KeyOwner) -> KeyOutcome? {
         guard !keys.slow.isBusy, keys.levels.isAgreed, !batch.withUnsafeBytes(KeyBatch.mayRunScript),
             keys.effort(ofBatch: batch) < context.settings.slowElements

@@ -60,6 +60,7 @@ final class ControlCatchUp {
 
     // MARK: The first state
 
+    /// Sees each Raft message that arrives for the control group, to learn how far its leader has committed.
     func note(_ message: RaftMessage) {
         if case .append(let request) = message.body { leaderCommit = request.commit }
     }
@@ -120,6 +121,8 @@ final class ControlCatchUp {
         context.send(.recordsReply(token: token, revision: context.control.records.revision), to: node)
     }
 
+    /// Takes a node's reply to a query, which either a survey or `confirmations` has sent. Any reply shows what the
+    /// node has applied, so `confirmations` gets all of them. A survey counts only the replies to its own query.
     func receive(revision: UInt64, token: UInt64, from node: NodeID) {
         confirmations.receive(revision: revision, from: node)
         guard var survey, survey.token == token else { return }

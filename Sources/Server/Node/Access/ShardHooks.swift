@@ -49,6 +49,7 @@ struct ShardHooks: @unchecked Sendable {
         )
         let kept = former?.form == form ? former : nil
         let fixedHeaders: HTTPHeaders = auth.hookHeaders.map { ($0.name, $0.value.text) }
+        // Publish hooks and RPCs (`hasEffects`) use the `rpc` timeout and connection limit. The others use `auth`'s.
         func backend(_ hook: Hook, _ text: String, setting: String? = nil) throws(HTTPClient.Failure) -> HTTPHook {
             guard let url = HTTPURL(text) else { throw HTTPClient.Failure("\(hook.rawValue) is not a URL") }
             return try HTTPHook(

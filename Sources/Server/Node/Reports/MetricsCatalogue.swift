@@ -2,7 +2,7 @@ import Admin
 import Gateway
 import NodeMonitoring
 
-/// All metrics of a node, as the tables of docs/reference/metrics.md. A test compares the two.
+/// All metrics of a node, as the tables of docs/reference/metrics.md. `MetricsPageTests` compares the two.
 package enum MetricsCatalogue {
     package static var sections: [(title: String, metrics: [MetricDescription])] {
         [

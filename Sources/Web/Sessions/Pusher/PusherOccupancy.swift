@@ -17,7 +17,8 @@ package final class PusherOccupancy {
     private enum State {
         /// Another shard or node owns the room.
         case idle
-        /// Has written the row of its own prefix, and waits until the table has that row at an offset above `beyond`.
+        /// Has written the row of its own prefix, and waits until the table has that row at an offset above `beyond`,
+        /// the room's last offset before the write. A row with a lower offset is left from an earlier adoption.
         case adopting(beyond: UInt64, nextWrite: Instant)
         /// Waits until the forwarder is done with the message that carries the change's events.
         case changing(Change)
@@ -66,9 +67,11 @@ package final class PusherOccupancy {
 
     package func configure(_ settings: inout RoomForwarder.Settings) {
         settings.rewrite = annotate
-        // A new owner attaches the events of a prefix change to one message. The former owner's forwarder learns of
-        // the new owner only at its next tick, and until then could acknowledge that message without those events.
-        // `table()` is nil on a former owner, so this check stops its forwarder at once.
+        // The events of a prefix change are not stored in the room. The new owner's forwarder adds them to one message
+        // as it reads that message (`annotate`). The former owner's forwarder, however, remains a consumer of the room
+        // until its next tick. If it read and acknowledged that message, the shared cursor would move past the message,
+        // and the events would never be sent. `table()` is nil on a former owner, so this check stops its forwarder
+        // before it takes another message.
         settings.mayTake = { [table] offset in table()?.lastOffset ?? 0 >= offset }
     }
 
@@ -113,6 +116,7 @@ package final class PusherOccupancy {
 
     private func change(from former: [Row], _ table: LifecycleTable) -> Change {
         let rooms = former.isEmpty ? [] : table.occupiedRooms()
+        // Reversed, so that a presence channel's members (`channel#user`) are removed before the channel is vacated.
         let ends = former.flatMap { row in
             rooms.reversed().compactMap { PusherWebhookEvent(room: $0, isOccupied: false, roomPrefix: row.prefix) }
         }
