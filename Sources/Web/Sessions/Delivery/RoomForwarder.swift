@@ -411,9 +411,9 @@ package final class RoomForwarder {
             for row in open.indices where open[row].source === source && erased.covers(open[row].publication) {
                 let marker = open[row].publication.marker
                 open[row].publication = marker
-                guard open[row].event != nil else { continue }
+                guard let event = open[row].event else { continue }
                 let outgoing = edge.dispatcher.outgoing(marker, epoch: source.epoch)
-                open[row].event = makeEvent(outgoing, in: source.name, missed: 0)
+                open[row].event = makeEvent(outgoing, in: source.name, missed: event.content?.missed ?? 0)
             }
         }
     }

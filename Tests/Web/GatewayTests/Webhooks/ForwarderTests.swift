@@ -108,6 +108,19 @@ import Testing
         EdgePeer.expect(texts[1], "inner")
     }
 
+    @Test func `the marker of an erased event still says how many messages were missed before it`() throws {
+        let node = Node(events: 1)
+        node.run(seconds: 1)
+        node.forwarder.handle([.gap(SessionID(slot: 0, generation: 1), 0, Gap(from: 2, to: 4, reason: .trimmed))])
+        node.deliver(ForwarderTests.body, at: 5, in: "orders")
+        node.run(seconds: 1) { _ in response(500) }
+        node.forwarder.erasedMessages = { _ in ErasedMessages(offsets: [5]) }
+        node.run(seconds: 60)
+        let event = String(decoding: try #require(node.receiver.requests.last?.last).json, as: UTF8.self)
+        #expect(!event.contains("inner"))
+        #expect(event.contains(#""missed":3"#))
+    }
+
     @Test("Retry-After is read as seconds or as a date on the receiver's clock, up to an hour")
     func retryAfter() {
         let milliseconds: [String: UInt64] = [
