@@ -9,18 +9,18 @@ package struct RunID: Hashable, Sendable {
 
     /// Embeds this run's id in a connection's UUID. Given the UUID's two random halves, returns a new lower half: the
     /// top byte of `low`, a 24-bit checksum, and the id. `init(ofClient:)` uses the checksum to reject other UUIDs.
-    package func marking(high: UInt64, low: UInt64) -> UInt64 {
+    package func embeddedInUUID(high: UInt64, low: UInt64) -> UInt64 {
         // The checksum leaves out the four bits of `high` that the UUID's version will replace.
         let checksum = SplitMix64.mix(SplitMix64.mix(high & ~0xF000) ^ UInt64(rawValue)) >> 40
         return low & 0xFF << 56 | checksum << 32 | UInt64(rawValue)
     }
 
-    /// Extracts the run from a connection's id, a UUID as text. Returns nil unless `marking` has made that UUID.
+    /// Extracts the run from a connection's id, a UUID as text. Returns nil unless `embeddedInUUID` has made that id.
     package init?(ofClient id: [UInt8]) {
         let digits = id.count == 36 ? id.filter { $0 != UInt8(ascii: "-") } : []
         guard digits.count == 32, let high = UInt64(String(decoding: digits[..<16], as: UTF8.self), radix: 16),
             let low = UInt64(String(decoding: digits[16...], as: UTF8.self), radix: 16),
-            RunID(low).marking(high: high, low: low) == low
+            RunID(low).embeddedInUUID(high: high, low: low) == low
         else { return nil }
         self.init(low)
     }

@@ -7,8 +7,8 @@ package struct RevocationReport: AdminReport, Sendable, Equatable {
     /// is too old to have this field, which also means unconfirmed.
     package var unconfirmed: Bool?
 
-    package init(unreached: [String], isConfirmed: Bool) {
+    package init(unreached: [String], isListComplete: Bool) {
         self.unreached = unreached.isEmpty ? nil : unreached
-        unconfirmed = !isConfirmed
+        unconfirmed = !isListComplete
     }
 }

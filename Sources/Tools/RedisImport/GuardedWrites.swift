@@ -12,7 +12,7 @@ package struct GuardedWrites {
     /// A state of the target in which the caller allows the script to write. Whichever state the caller passes, the
     /// script also accepts `unchanged`, in which the target has neither restarted nor taken a write since the script
     /// stored its record.
-    package enum Start: String, Sendable {
+    package enum ExpectedState: String, Sendable {
         case unchanged
         /// A server that has no record.
         case unused
@@ -85,7 +85,7 @@ package struct GuardedWrites {
     ///   - script: the result of `script(writing:)`.
     ///   - number: the batch's number. The script stores it in the record, unless there is nothing to write and `start`
     ///     is `unchanged`.
-    package func command(_ script: [UInt8], _ start: Start, number: Int) -> [[UInt8]] {
+    package func command(_ script: [UInt8], _ start: ExpectedState, number: Int) -> [[UInt8]] {
         [Array("EVAL".utf8), script] + ["0", start.rawValue, String(number)].map { Array($0.utf8) } + arguments
     }
 

@@ -38,7 +38,7 @@ struct RollCall {
     var age: Interval { context.now - begunAt }
 
     /// Whether every member that is alive has reported. A *stranger* has a link, but is not a member.
-    var isComplete: Bool {
+    var coversLiveMembers: Bool {
         context.peers.allSatisfy { peer in
             !peer.isUp || peer.isSuspected || hasRow(for: peer.id) || context.isStranger(peer.id)
         }
@@ -73,7 +73,7 @@ struct RollCall {
 
     /// Returns true if the roll call has closed just now.
     mutating func closeIfDone() -> Bool {
-        guard isOpen, isComplete || age >= context.settings.suspectAfter else { return false }
+        guard isOpen, coversLiveMembers || age >= context.settings.suspectAfter else { return false }
         isOpen = false
         return true
     }
@@ -90,7 +90,7 @@ struct RollCall {
     /// - Parameter home: the node of the run, if the partition has recorded it.
     func hasEnded(_ run: RunID, on home: NodeID?) -> Bool {
         if contains(run) { return false }
-        guard let home else { return !isOpen || isComplete }
+        guard let home else { return !isOpen || coversLiveMembers }
         guard !hasRow(for: home), let peer = context.peers[home] else { return true }
         if peer.isUp { return age > lease }
         return peer.lastHeard == .zero || context.now - peer.lastHeard > lease
@@ -98,7 +98,7 @@ struct RollCall {
 
     /// Whether the roll has every run that may still have clients. That takes a row for every member, because a member
     /// that is unreachable may return with all its clients still connected.
-    var isExhaustive: Bool {
+    var coversAllMembers: Bool {
         !context.control.members.isEmpty && context.control.members.allSatisfy { hasRow(for: $0.id) }
     }
 }

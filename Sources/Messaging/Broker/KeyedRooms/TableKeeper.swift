@@ -26,7 +26,7 @@ final class TableKeeper {
         func isHere(_ room: RoomName) -> Bool { settings.hub.map.partition(of: room) == partition }
         mirrors = settings.mirrors.filter { isHere($0.room) }.map { KeyMirror($0, context) }
         context.mirrors.add(mirrors, in: context)
-        runsEnded(before: index)
+        noteEndedRuns(before: index)
         followLifecycleRoom()
     }
 
@@ -37,12 +37,12 @@ final class TableKeeper {
     }
 
     /// The clients of these runs have written nothing after this entry.
-    func runsEnded(before index: LogIndex) {
+    func noteEndedRuns(before index: LogIndex) {
         if context.hub.keyedRooms.hasClientRows { clientRows = ClientRowSweep(after: index) }
     }
 
     func maySweepClients(_ rollCall: RollCall) -> Bool {
-        clientRows != nil && context.featureLevel >= FeatureLevel.rollCalls && rollCall.isExhaustive
+        clientRows != nil && context.featureLevel >= FeatureLevel.rollCalls && rollCall.coversAllMembers
     }
 
     /// The ownership has ended.

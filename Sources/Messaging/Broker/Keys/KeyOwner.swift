@@ -453,13 +453,13 @@ final class KeyOwner: Owner {
         for stream in levels.takeEarly() { take(stream) }
         reads.retryEarly()
         handOverIfOutdated()
-        if now >= nextRunCheck { runsEnded() }
+        if now >= nextRunCheck { cleanUpEndedRuns() }
     }
 
     override var runLease: Interval { context.settings.waiterLease }
 
     /// Cancels the blocked commands of ended runs, which would pop elements for clients that are gone.
-    override func runsEnded() {
+    override func cleanUpEndedRuns() {
         nextRunCheck = now + Interval(nanoseconds: runLease.nanoseconds / 16)
         let ended = withKeys { $0.relaysWithClients { !context.isStranger(NodeID($0)) } }.filter { relay, home in
             rollCall.hasEnded(relay.run, on: home.map { NodeID($0) })

@@ -190,7 +190,7 @@ final class KeyRelay: Relay {
     /// Notes the outcome of a batch. The caller then calls `removeDecided`.
     func decide(_ sequence: UInt64, _ outcome: KeyOutcome) {
         noteProgress()
-        replicaReads?.noteAnswer()
+        replicaReads?.requireNewRound()
         if case .waits = outcome, let command = undecided(sequence) { noteWait(command) }
         guard let (token, hub, _) = decide(sequence) else { return }
         if case .unknown = outcome, fetchesParts {
@@ -244,7 +244,7 @@ final class KeyRelay: Relay {
         // The owner or its link is overloaded at the moment. Redis clients expect to wait rather than to be refused.
         if case .busy = reply.status { return requests.noteUnsent(reply.token) }
         requests.remove(reply.token)
-        if case .read = question { replicaReads?.noteAnswer() }
+        if case .read = question { replicaReads?.requireNewRound() }
         switch (question, reply.status) {
         case (.read(let batch, let hub, let token), .ok(.unknown)) where fetchesParts:
             let name = LongReplies.Name(relay: id, isRead: true, number: reply.token)
@@ -303,7 +303,7 @@ final class KeyRelay: Relay {
 
     /// A former owner's late message is not ignored, because a needless invalidation does no harm.
     func receive(_ changed: KeysChanged) {
-        replicaReads?.noteAnswer()
+        replicaReads?.requireNewRound()
         notifyTrackingHubs(
             changed.changes,
             by: changed.author.flatMap { $0.relay == id ? undecided($0.sequence) : nil }
@@ -339,7 +339,7 @@ final class KeyRelay: Relay {
     private func end(_ ticket: UInt64, _ reply: [UInt8]?) {
         guard let hub = waits.removeValue(forKey: ticket) else { return }
         served.append(ticket)
-        replicaReads?.noteAnswer()
+        replicaReads?.requireNewRound()
         context.notify(.served(ticket: ticket, reply: reply), to: hub)
     }
 

@@ -25,7 +25,7 @@ final class ReplicaReads {
         let reads: [Read]
         /// Nil until the owner has answered.
         var index: LogIndex?
-        /// False if the owner may have revealed a newer state since the question was sent (`noteAnswer`).
+        /// False if the owner may have revealed a newer state since the question was sent (`requireNewRound`).
         var isLatest = true
     }
 
@@ -42,7 +42,7 @@ final class ReplicaReads {
     private var rounds: [Round] = []
     private var lastRound: UInt64 = 0
     /// When the question of the last complete round was sent. Nil if the owner may have revealed a newer state since
-    /// (`noteAnswer`).
+    /// (`requireNewRound`).
     private var currentAt: Instant?
     /// The index of the newest entry that clients may have seen. A replica that was removed and added again may be
     /// behind it, and must not answer until it has caught up.
@@ -159,7 +159,7 @@ final class ReplicaReads {
     }
 
     /// The owner has told this node something that the replica may not show yet, so later reads need a new round.
-    func noteAnswer() {
+    func requireNewRound() {
         currentAt = nil
         for row in rounds.indices { rounds[row].isLatest = false }
     }

@@ -61,7 +61,7 @@ final class ControlCatchUp {
     // MARK: The first state
 
     /// Sees each Raft message that arrives for the control group, to learn how far its leader has committed.
-    func note(_ message: RaftMessage) {
+    func noteLeaderCommit(in message: RaftMessage) {
         if case .append(let request) = message.body { leaderCommit = request.commit }
     }
 

@@ -8,7 +8,7 @@ package struct RecordSpread: Equatable, Sendable {
     /// Whether `unreached` is known to be complete, so that all other members have the change. Below feature level 6,
     /// members cannot be asked, and `unreached` lists only those that are down or suspected. Any other peer may lack
     /// the change too, so the list is then known to be complete only if it already names every peer.
-    package var isConfirmed: Bool
+    package var isListComplete: Bool
 }
 
 /// Polls the other members until they have applied a change of the `ClusterRecords`, such as a revocation. It runs on
@@ -39,7 +39,7 @@ final class RecordConfirmations {
         guard context.featureLevel >= FeatureLevel.recordQueries else {
             let others = context.control.members.filter { $0.id != own }
             let away = others.filter { context.peers[$0.id].map { !$0.isUp || $0.isSuspected } != false }
-            return done(RecordSpread(unreached: away.map(\.name).sorted(), isConfirmed: away.count == others.count))
+            return done(RecordSpread(unreached: away.map(\.name).sorted(), isListComplete: away.count == others.count))
         }
         let deadline = context.now + RecordConfirmations.timeout
         waits.append(Wait(revision: revision, deadline: deadline, confirmed: [own], done: done))
@@ -70,7 +70,7 @@ final class RecordConfirmations {
             if context.now < wait.deadline, lacking.contains(where: { context.isReachable($0.id) }) {
                 waits.append(wait)
             } else {
-                wait.done(RecordSpread(unreached: lacking.map(\.name).sorted(), isConfirmed: true))
+                wait.done(RecordSpread(unreached: lacking.map(\.name).sorted(), isListComplete: true))
             }
         }
     }

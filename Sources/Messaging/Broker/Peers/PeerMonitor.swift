@@ -167,6 +167,6 @@ final class PeerMonitor {
             context.output.events.append(.peerSuspected(peer.id, silent: silent))
         }
         elections.replaceLeader(peer)
-        for replica in context.replicas.all where replica.isServing { replica.keyOwner?.runsEnded() }
+        for replica in context.replicas.all where replica.isServing { replica.keyOwner?.cleanUpEndedRuns() }
     }
 }

@@ -49,7 +49,7 @@ final class CursorRelay {
     ///   the urgent one is lost.
     func note(_ update: CursorUpdate, isUrgent: Bool) {
         var update = update
-        update.consumer = known(update.consumer)
+        update.consumer = compatibleName(of: update.consumer)
         guard !isUrgent else {
             guard let owner = relay.owner else { return }
             context.send(.acknowledge(relay.partition, CursorStarts.message(for: update)), to: owner)
@@ -60,7 +60,7 @@ final class CursorRelay {
     }
 
     /// Returns the consumer's name in the form that all nodes understand: below feature level 3, without its user.
-    func known(_ consumer: [UInt8]) -> [UInt8] {
+    func compatibleName(of consumer: [UInt8]) -> [UInt8] {
         context.featureLevel < FeatureLevel.userCursors ? ConsumerName.withoutUser(consumer) : consumer
     }
 

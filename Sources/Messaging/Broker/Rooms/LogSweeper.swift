@@ -93,9 +93,10 @@ final class LogSweeper {
         }
     }
 
-    /// Serves as two limits: on the messages that one call of `proceed` examines, and on the rooms whose messages go
-    /// into one move command. Both are checked only between log entries, so one entry can exceed them.
-    private static let sweepStep = 2048
+    /// The most messages that one call of `proceed` examines, and the most rooms whose messages go into one move
+    /// command. Both limits are checked only between log entries, so one entry can exceed them.
+    private static let messagesPerCall = 2048
+    private static let roomsPerMove = 2048
 
     /// Collects the retained messages in `entries`. Writes a move command once it has collected enough or reached the
     /// sweep's end, and otherwise schedules the next call. Returns the work done, in the units of `WorkBudget`.
@@ -114,10 +115,10 @@ final class LogSweeper {
             if part.index > part.start, entries.first?.data.count ?? 0 > RoomEntryWriter.largeCommandBytes {
                 return true
             }
-            return part.bytes >= context.settings.moveBytes || part.roomCount >= LogSweeper.sweepStep
+            return part.bytes >= context.settings.moveBytes || part.roomCount >= LogSweeper.roomsPerMove
         }
         do throws(DecodeError) {
-            while !isFull, part.visits - begun.visits < LogSweeper.sweepStep, let entry = entries.popFirst() {
+            while !isFull, part.visits - begun.visits < LogSweeper.messagesPerCall, let entry = entries.popFirst() {
                 try part.consume(entry, owner.state)
                 bytes += entry.data.count
             }

@@ -173,8 +173,8 @@ final class RoomOwner: Owner {
         answerEarlyQueries()
     }
 
-    override func runsEnded() {
-        intake.afterWaitingCommands { [unowned self] in tables?.runsEnded(before: lastGatheredIndex) }
+    override func cleanUpEndedRuns() {
+        intake.afterWaitingCommands { [unowned self] in tables?.noteEndedRuns(before: lastGatheredIndex) }
     }
 
     /// Runs a job within the shard's budget, unless this ownership has ended by then.
@@ -370,7 +370,7 @@ final class RoomOwner: Owner {
     private var knowsSubscribers: Bool {
         let settings = context.settings
         let timeout = context.featureLevel >= FeatureLevel.rollCalls ? settings.degradedAfter : settings.suspectAfter
-        return rollCall.age >= timeout || rollCall.isComplete
+        return rollCall.age >= timeout || rollCall.coversLiveMembers
     }
 
     private func answerEarlyQueries() {

@@ -307,7 +307,7 @@ final class RoomRelay: Relay {
             epoch: fetch.epoch,
             from: fetch.from,
             limit: fetch.limit,
-            consumer: cursors.known(fetch.consumer)
+            consumer: cursors.compatibleName(of: fetch.consumer)
         )
         request.author = fetch.author
         request.foldOrder = fetch.foldOrder

@@ -64,7 +64,7 @@ final class MessageRouter {
         switch message {
         // For Raft groups.
         case .raft(let group, let raftMessage):
-            if group == .control { controlCatchUp.note(raftMessage) }
+            if group == .control { controlCatchUp.noteLeaderCommit(in: raftMessage) }
             driver.receive(raftMessage, to: group, from: node)
         case .quiesce(let group, let term, let lastIndex):
             driver.quiescence.receiveRequest(for: group, term: term, lastIndex: lastIndex, from: node)

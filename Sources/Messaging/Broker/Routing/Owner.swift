@@ -76,7 +76,7 @@ class Owner {
     /// The node has registered everything that it still has, or its run has ended.
     func didRegister(_ node: NodeID) {}
     /// Removes what the clients of ended runs have left. Called when `rollCall` may have ended more of them.
-    func runsEnded() {}
+    func cleanUpEndedRuns() {}
 
     var copy: CopyState { CopyState() }
     /// Whether acknowledged writes may be missing. Below feature level 5, the log does not record the doubt, so only
@@ -147,7 +147,7 @@ class Owner {
         housekeepingIndex = 0
         rollCall = RollCall(lease: runLease, context)
         began()
-        runsEnded()
+        cleanUpEndedRuns()
         return true
     }
 
@@ -184,7 +184,7 @@ class Owner {
     }
 
     final func note(_ run: RunID, of node: NodeID) {
-        if rollCall.note(run, of: node) { runsEnded() }
+        if rollCall.note(run, of: node) { cleanUpEndedRuns() }
     }
 
     /// The link to the node has failed. Returns false if the node has reported no run, which could return.
@@ -194,13 +194,13 @@ class Owner {
         closeRollCallIfDone()
         let expired = rollCall.expire()
         for node in expired { didRegister(node) }
-        if !expired.isEmpty { runsEnded() }
+        if !expired.isEmpty { cleanUpEndedRuns() }
         advanceHandover()
     }
 
     private final func closeRollCallIfDone() {
         guard rollCall.closeIfDone() else { return }
-        runsEnded()
+        cleanUpEndedRuns()
         if handover == nil { resumeRelays() }
     }
 
@@ -239,7 +239,7 @@ class Owner {
         acceptsWrites = true
         resumptions += 1
         settingsChanged()
-        runsEnded()
+        cleanUpEndedRuns()
         for (relay, attempt, node) in streams.broken {
             let refusal = PublishRefusal(
                 partition: partition,

@@ -15,7 +15,7 @@ package struct DeadLetterRooms: Sendable {
     /// Maps each Pusher app's `webhookRoom`, where its client events wait, to the app's `roomPrefix`.
     private let prefixes: [RoomName: [UInt8]]
     /// All rooms that get copies under this configuration, including those for the failed rows of a PostgreSQL outbox.
-    let written: Set<RoomName>
+    let roomsWithCopies: Set<RoomName>
 
     package init(_ configuration: ClusterConfiguration) {
         var names: [String] = configuration.namespaces.map { $0.deadLetterRoom }.filter { !$0.isEmpty }
@@ -29,7 +29,7 @@ package struct DeadLetterRooms: Sendable {
         }
         all.formUnion(configuration.postgresOutboxes.flatMap { [RoomName($0.failedRoom), RoomName($0.migratedRoom)] })
         prefixes = found
-        written = all
+        roomsWithCopies = all
     }
 
     /// Whether this is a dead-letter room. That includes the rooms of webhooks that are no longer configured.

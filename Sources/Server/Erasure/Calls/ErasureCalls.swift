@@ -113,7 +113,7 @@ package struct ErasureCalls: Sendable {
                 page.findings[row].epochs = state.epochs(of: page.findings[row].name)
             }
             page.hasLetterRoom =
-                !state.roomsWithCopies.isEmpty || rooms.written.contains { map.partition(of: $0) == partition }
+                !state.roomsWithCopies.isEmpty || rooms.roomsWithCopies.contains { map.partition(of: $0) == partition }
             return .done(page.json())
         }
         guard operation == "ledger" else { return .invalid("no such path") }

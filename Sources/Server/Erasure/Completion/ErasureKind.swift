@@ -25,5 +25,5 @@ enum ErasureKind {
     /// Returns the offsets for a search's request to erase what it has found. The first offset is repeated, so that
     /// there are always several. Unlike a request for a single message, a request with several offsets also succeeds if
     /// the room has expired in the meantime.
-    static func searchRequest(for offsets: ArraySlice<UInt64>) -> [UInt64] { Array(offsets) + offsets.prefix(1) }
+    static func offsetsToErase(for offsets: ArraySlice<UInt64>) -> [UInt64] { Array(offsets) + offsets.prefix(1) }
 }

@@ -151,9 +151,9 @@ package struct ErasureSweep {
         let isPlain = bytes.allSatisfy { (0x21...0x7E).contains($0) && !#"%&+#=?"<>\^`{|}[]"#.utf8.contains($0) }
         let name = isPlain ? "&room=" + String(decoding: bytes, as: UTF8.self) : "&room_hex=" + room
         for start in stride(from: 0, to: offsets.count, by: ErasureSweep.offsetsPerRequest) {
-            // `searchRequest` repeats the first offset, so that the request always has several. Unlike a request for
+            // `offsetsToErase` repeats the first offset, so that the request always has several. Unlike a request for
             // one offset, such a request also succeeds if the room has expired since the search.
-            let batch = ErasureKind.searchRequest(for: offsets[start...].prefix(ErasureSweep.offsetsPerRequest))
+            let batch = ErasureKind.offsetsToErase(for: offsets[start...].prefix(ErasureSweep.offsetsPerRequest))
             let list: [String] = batch.map { String($0) }
             let query = "\(name)&offsets=\(list.joined(separator: ","))"
             _ = try await client.ask("erase", query, of: partition)

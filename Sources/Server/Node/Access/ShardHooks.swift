@@ -11,7 +11,7 @@ import Sessions
 /// such a client. Made on any thread, and then used on the shard's loop only.
 struct ShardHooks: @unchecked Sendable {
     /// The settings that shape every hook's requests. If a reload changes them, all backends are created anew.
-    private struct Form: Equatable {
+    private struct RequestSettings: Equatable {
         let fixedHeaders: [FixedHeader]
         let forwardedHeaders: [[String]]
         let isBinary: Bool
@@ -25,7 +25,7 @@ struct ShardHooks: @unchecked Sendable {
     }
 
     private let shard: GatewayShard
-    private let form: Form
+    private let requestSettings: RequestSettings
     /// The backend of the connect hook. Nil if `auth.connect_url` is empty.
     private var authorizer: (url: String, backend: BackendAuthorizer)?
     private var hooks: [HookEndpoint: HTTPHook] = [:]
@@ -42,12 +42,12 @@ struct ShardHooks: @unchecked Sendable {
         let auth = configuration.auth
         let http = configuration.httpClient
         self.shard = shard
-        form = Form(
+        requestSettings = RequestSettings(
             fixedHeaders: auth.hookHeaders,
             forwardedHeaders: [auth.connectHeaders, auth.emulatedHeaders],
             isBinary: auth.binaryEncoding
         )
-        let kept = former?.form == form ? former : nil
+        let kept = former?.requestSettings == requestSettings ? former : nil
         let fixedHeaders: HTTPHeaders = auth.hookHeaders.map { ($0.name, $0.value.text) }
         // Publish hooks and RPCs (`hasEffects`) use the `rpc` timeout and connection limit. The others use `auth`'s.
         func backend(_ hook: Hook, _ text: String, setting: String? = nil) throws(HTTPClient.Failure) -> HTTPHook {

@@ -73,7 +73,7 @@ final class RedisRevocations: Sendable {
                     + "0.4.0 or newer in Redis mode apply it, as soon as they reach Redis"
             )
         }
-        return .done(RevocationReport(unreached: absent, isConfirmed: true).json())
+        return .done(RevocationReport(unreached: absent, isListComplete: true).json())
     }
 
     /// Returns once all shards enforce what is in Redis. Calls may overlap.

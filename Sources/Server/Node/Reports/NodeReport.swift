@@ -329,8 +329,8 @@ struct NodeReport: NodeReporting {
     private func keyMemory(_ brokers: [BrokerStatus]) -> KeyMemory? {
         guard node.configuration.keys.partitions > 0 else { return nil }
         return KeyMemory(
-            ofSetting: brokers.map(\.keys.limitUsage).max() ?? 0,
-            ofNode: node.memory.usage(ofKeys: brokers.sum(\.keys.memory))
+            shareOfMaxmemory: brokers.map(\.keys.limitUsage).max() ?? 0,
+            shareOfNode: node.memory.usage(ofKeys: brokers.sum(\.keys.memory))
         )
     }
 

@@ -109,14 +109,14 @@ package struct RecordUsage {
 package struct KeyMemory {
     /// The share of `maxmemory` in use, or 0 if there is no limit or keys can be evicted to stay below it. See
     /// `BrokerStatus.Keys.limitUsage`.
-    var ofSetting: Double
+    var shareOfMaxmemory: Double
     /// The keys' size as a share of the most that the node's memory can hold. See `MemoryWatch.usage`.
-    var ofNode: Double
+    var shareOfNode: Double
 
-    package init(ofSetting: Double, ofNode: Double) {
-        self.ofSetting = ofSetting
-        self.ofNode = ofNode
+    package init(shareOfMaxmemory: Double, shareOfNode: Double) {
+        self.shareOfMaxmemory = shareOfMaxmemory
+        self.shareOfNode = shareOfNode
     }
 
-    var usage: Double { max(ofSetting, ofNode) }
+    var usage: Double { max(shareOfMaxmemory, shareOfNode) }
 }

@@ -216,9 +216,8 @@ package struct NodeCauses {
     /// Warns when the Redis keys approach or reach `maxmemory` or the capacity of the node's memory.
     package func keys(_ memory: KeyMemory) -> [Cause] {
         guard memory.usage > ConditionCatalogue.keysNearLimit else { return [] }
-        // `ofSetting` is the share of `maxmemory` in use, and `ofNode` the share of the node's capacity.
         let (limit, cure) =
-            memory.ofSetting >= memory.ofNode
+            memory.shareOfMaxmemory >= memory.shareOfNode
             ? ("maxmemory", "Raise it, delete keys, or choose a policy that evicts")
             : ("what its memory can hold", "Add memory, delete keys, or set maxmemory with a policy that evicts")
         guard memory.usage < 1 else {

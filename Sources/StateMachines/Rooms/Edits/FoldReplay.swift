@@ -69,7 +69,7 @@ package struct FoldReplay: Sendable {
             guard let whole = fold(publication), whole.version >= unfolded.lowerBound,
                 !state.hasFolded(whole.offset, in: room)
             else { continue }
-            if whole.recorded.isOversized { records += parts(of: whole.body ?? []) }
+            if whole.spilledForm.isOversized { records += parts(of: whole.body ?? []) }
             messages.append(whole)
             bytes += whole.size
             guard messages.count == SpillRecord.messagesMax || bytes >= SpillRecord.bytesMax else { continue }

@@ -91,7 +91,7 @@ struct FoldedMessage: Sendable {
 
     /// The message as a `SpillRecord` or a `SpillBlock` stores it: a body that is too large for the log is replaced by
     /// its size.
-    var recorded: FoldedMessage {
+    var spilledForm: FoldedMessage {
         var message = self
         if size > FoldedMessage.spilledBytesMax { message.content = .oversized(size: size) }
         return message

@@ -39,7 +39,7 @@ package struct SpillRecord: Sendable {
         self.room = room
         self.epoch = epoch
         self.purpose = purpose
-        self.messages = messages.map(\.recorded)
+        self.messages = messages.map(\.spilledForm)
     }
 
     package var lastVersion: UInt64 { messages.last?.version ?? 0 }

@@ -97,8 +97,8 @@ struct SpilledMessages: Sendable {
             oversized[message.version] = body
             blockMemory += body.count
         }
-        // `recorded` replaces an oversized body with its size, so that only `oversized` holds the body.
-        let block = SpillBlock(messages.map(\.recorded), in: entry)
+        // `spilledForm` replaces an oversized body with its size, so that only `oversized` holds the body.
+        let block = SpillBlock(messages.map(\.spilledForm), in: entry)
         blocks.insert(block, at: blocks.firstSorted { $0.base.version > block.base.version })
         blockMemory += block.memory
         for message in block.messages {

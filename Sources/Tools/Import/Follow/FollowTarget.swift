@@ -107,7 +107,7 @@ final class FollowTarget {
     ///
     /// - Parameter start: the state in which the script may find the server: `.unchanged` since the last batch,
     ///   `.unused` (without a record), `.restarted` with keys, or `.emptied` of all keys.
-    func write(_ writes: GuardedWrites, _ start: GuardedWrites.Start = .unchanged) throws(FollowFailure) {
+    func write(_ writes: GuardedWrites, _ start: GuardedWrites.ExpectedState = .unchanged) throws(FollowFailure) {
         if start != .unchanged || !writes.changes.isEmpty {
             sent += 1
             unconfirmed = writes.changes

@@ -20,7 +20,7 @@ final class ClientIDs {
 
     /// The id names the node's run, so that what the client leaves under this id can end with the run.
     func connectionID(_ high: UInt64, _ low: UInt64) -> [UInt8] {
-        ClientIDs.uuid(high, run.marking(high: high, low: low))
+        ClientIDs.uuid(high, run.embeddedInUUID(high: high, low: low))
     }
 
     /// Derives a stable id from the session id, for a connection that does not store one.

@@ -16,16 +16,16 @@ struct ReceivedMessages {
         case refold
     }
 
-    /// The most offsets that are remembered. Beyond that, the older half is dropped, and `unknownThrough` rises to
+    /// The most offsets that are remembered. Beyond that, the older half is dropped, and `untrackedThrough` rises to
     /// cover it.
     private static let offsetsMax = 4096
 
     /// Up to this offset, `offsets` is incomplete: the subscriber might have a message that is not listed there, from
     /// an earlier subscription for example.
-    private var unknownThrough: UInt64
+    private var untrackedThrough: UInt64
     private var offsets: Set<UInt64> = []
 
-    init(unknownThrough: UInt64) { self.unknownThrough = unknownThrough }
+    init(untrackedThrough: UInt64) { self.untrackedThrough = untrackedThrough }
 
     /// - Parameters:
     ///   - change: the change that the publication at `offset` carries. Nil for an ordinary message.
@@ -40,7 +40,7 @@ struct ReceivedMessages {
         guard let change else { return .skip }
         if offsets.contains(message) { return .pass }
         if change.replacesTags, matches { return .refold }
-        guard message <= unknownThrough else { return .skip }
+        guard message <= untrackedThrough else { return .skip }
         // The subscriber may have the message, so a change passes. A folded message only gets here if its tags fail the
         // filter. The subscriber can then have that message only if its tags were once different, which `replacesTags`
         // shows.
@@ -52,6 +52,6 @@ struct ReceivedMessages {
         guard offsets.count > ReceivedMessages.offsetsMax else { return }
         let middle = offsets.sorted()[offsets.count / 2]
         offsets = offsets.filter { $0 > middle }
-        unknownThrough = max(unknownThrough, middle)
+        untrackedThrough = max(untrackedThrough, middle)
     }
 }

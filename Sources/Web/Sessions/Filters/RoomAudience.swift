@@ -98,7 +98,7 @@ final class RoomAudience {
         }
         group.members += 1
         var member = Member(group: group, skipped: SkippedRun(at: offset), broadcasts: broadcasts)
-        if filter.coversChanges { member.received = ReceivedMessages(unknownThrough: isResumed ? offset : 0) }
+        if filter.coversChanges { member.received = ReceivedMessages(untrackedThrough: isResumed ? offset : 0) }
         assign(slot, member)
         return true
     }

@@ -114,7 +114,7 @@ import Testing
 
     /// The id of a connection to this node.
     private func id(at cluster: MiniCluster, _ number: Int) -> [UInt8] {
-        let low = String(cluster.broker(number).settings.run!.marking(high: 0, low: 0x8000 << 48), radix: 16)
+        let low = String(cluster.broker(number).settings.run!.embeddedInUUID(high: 0, low: 0x8000 << 48), radix: 16)
         return Array("00000000-0000-0000-\(low.prefix(4))-\(low.dropFirst(4))".utf8)
     }
 

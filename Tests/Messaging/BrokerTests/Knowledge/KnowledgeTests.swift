@@ -159,16 +159,16 @@ import Testing
         let late = cluster.others(than: leader).0
         cluster.isLost = { _, to, message in message.appendGroup == .control && to == NodeID(UInt64(late)) }
         revoke(at: cluster, leader)
-        #expect(spread(cluster, from: leader) == RecordSpread(unreached: ["n\(late)"], isConfirmed: true))
+        #expect(spread(cluster, from: leader) == RecordSpread(unreached: ["n\(late)"], isListComplete: true))
         cluster.heal()
-        #expect(spread(cluster, from: leader) == RecordSpread(unreached: [], isConfirmed: true))
+        #expect(spread(cluster, from: leader) == RecordSpread(unreached: [], isListComplete: true))
         cluster.kill(late)
         #expect(spread(cluster, from: leader, milliseconds: 100)?.unreached == ["n\(late)"])
     }
 
     @Test func `a change is not said to be confirmed while the members cannot be asked`() throws {
         let cluster = try MiniCluster.three(level: FeatureLevel.edits)
-        #expect(spread(cluster, from: 1) == RecordSpread(unreached: [], isConfirmed: false))
+        #expect(spread(cluster, from: 1) == RecordSpread(unreached: [], isListComplete: false))
     }
 
     private func spread(_ cluster: MiniCluster, from number: Int, milliseconds: Int = 2100) -> RecordSpread? {

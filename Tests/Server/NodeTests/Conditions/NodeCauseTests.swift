@@ -95,10 +95,10 @@ import Testing
     }
 
     @Test func `keys are measured against the nearer of their two limits`() {
-        #expect(causes.keys(KeyMemory(ofSetting: 0.8, ofNode: 0.1)).isEmpty)
-        let near = heads(causes.keys(KeyMemory(ofSetting: 0.2, ofNode: 0.9)))
+        #expect(causes.keys(KeyMemory(shareOfMaxmemory: 0.8, shareOfNode: 0.1)).isEmpty)
+        let near = heads(causes.keys(KeyMemory(shareOfMaxmemory: 0.2, shareOfNode: 0.9)))
         #expect(near == ["warning The Redis keys on n3 use 90 % of what its memory can hold; at 100 %, writes fail"])
-        let full = heads(causes.keys(KeyMemory(ofSetting: 1, ofNode: 0.9)))
+        let full = heads(causes.keys(KeyMemory(shareOfMaxmemory: 1, shareOfNode: 0.9)))
         #expect(full == ["warning n3 refuses writes to Redis keys with OOM: they have reached maxmemory"])
     }
 

@@ -162,7 +162,7 @@ final class Revoker: Client {
         let lives = node.cluster.nodes.map(\.life)
         node.brokers[0].awaitMembers(withRecords: revision) { [unowned self, unowned node] spread in
             // A node that has restarted has older records until it has read its log.
-            guard spread.isConfirmed, lives == node.cluster.nodes.map(\.life) else { return }
+            guard spread.isListComplete, lives == node.cluster.nodes.map(\.life) else { return }
             let members = node.brokers[0].control.members.filter { !spread.unreached.contains($0.name) }
             for other in node.cluster.nodes
             where other !== node && other.isRunning && members.contains(where: { $0.id == other.id }) {

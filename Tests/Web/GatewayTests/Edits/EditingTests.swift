@@ -83,7 +83,7 @@ import Testing
             (change(.append, 6, retags: true), true, .refold), (change(.folded, 6), true, .pass),
             (change(.remove, 6), false, .pass),
         ]
-        var received = ReceivedMessages(unknownThrough: 5)
+        var received = ReceivedMessages(untrackedThrough: 5)
         for (change, matches, verdict) in steps { #expect(received.judge(change, at: 9, matches: matches) == verdict) }
         for offset in UInt64(10)..<10_000 { _ = received.judge(nil, at: offset, matches: true) }
         #expect(
