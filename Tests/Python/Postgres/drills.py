@@ -5,14 +5,14 @@ DRILL_POSTGRES names the folder with the programs of another PostgreSQL than the
 
 import json
 import os
-import re
 import shutil
 import sys
 import time
 from functools import partial
 from pathlib import Path
 
-from shop import FAILED, MIGRATED, Shop, Writers, messages, metric, publish, same, subscribe
+import migrations
+from shop import FAILED, Shop, Writers, messages, metric, publish, same, subscribe
 
 from harness.database import BOUNCER_PORT, PASSWORD, Database, program
 from harness.manual import Page
@@ -181,261 +181,6 @@ def without_trigger(shop: Shop) -> None:
     same(messages(shop, "orders"), [1, [1] * 30_000])
 
 
-MIGRATIONS = [
-    "SET TIME ZONE 'Asia/Kathmandu'; ALTER TABLE vencejo_outbox ALTER created_at TYPE timestamp",
-    "SET TIME ZONE 'America/St_Johns'; ALTER TABLE vencejo_outbox ALTER created_at TYPE timestamptz",
-    "ALTER TABLE vencejo_outbox ALTER payload TYPE json, ALTER method TYPE varchar(40), ALTER id TYPE integer",
-    "VACUUM FULL vencejo_outbox",
-    "ALTER TABLE vencejo_outbox ALTER created_at TYPE timestamptz(0)",
-    "ALTER TABLE vencejo_outbox ALTER payload TYPE jsonb, ALTER created_at TYPE timestamptz, ALTER id TYPE bigint",
-]
-
-
-def migrated_rows(shop: Shop) -> None:
-    """Each migration meets a row that is published, but not deleted."""
-    shop.open()
-    for number, migration in enumerate(MIGRATIONS):
-        allow_deletes = shop.refuse_deletes()
-        shop.commit("orders", number)
-        shop.await_messages("orders", list(range(number + 1)))
-        shop.sql(migration)
-        allow_deletes()
-        shop.sql("DROP FUNCTION refuse")
-        shop.await_empty()
-    same(messages(shop, "orders"), list(range(len(MIGRATIONS))))
-    same(messages(shop, FAILED), [])
-
-
-def migrated_rows_at_level_5(shop: Shop) -> None:
-    """The receipts of 0.5.0 do not say when a row was created."""
-    shop.settings["cluster.highest_feature_level"] = 5
-    migrated_rows(shop)
-
-
-def migrated_rows_after_an_upgrade(shop: Shop) -> None:
-    """A row waits from level 5 to level 6, and is migrated while no node runs. doctor waits for it to leave."""
-
-    def advice() -> str:
-        return shop.run("vencejo", "doctor", "--node", "n1", check=False)
-
-    shop.settings["cluster.highest_feature_level"] = 5
-    shop.open()
-    shop.sql("ALTER TABLE vencejo_outbox ALTER created_at TYPE timestamp, ALTER payload TYPE json")
-    allow_deletes = shop.refuse_deletes()
-    payload = '{"data": {"z": 1e3, "a": "\\u00e9"},  "channel": "orders"}'
-    shop.sql(f"INSERT INTO vencejo_outbox (method, payload) VALUES ('publish', '{payload}')")
-    shop.await_messages("orders", [{"z": 1000, "a": "é"}])
-    assert "Leave it until" in advice()
-    shop.kill()
-    del shop.settings["cluster.highest_feature_level"]
-    shop.start()
-    until(lambda: shop.level() == 6, "feature level 6")
-    assert "Leave it until" in advice()
-    errors = metric(shop, "errors_total")
-    until(lambda: metric(shop, "errors_total") > errors + 1, "further deletions")
-    shop.kill()
-    shop.sql(MIGRATIONS[1] + ", ALTER payload TYPE jsonb")
-    shop.start()
-    until(lambda: metric(shop, "errors_total") > 1, "further deletions")
-    shop.kill()
-    allow_deletes()
-    shop.start()
-    shop.await_empty()
-    same(messages(shop, "orders"), [{"z": 1000, "a": "é"}])
-    shop.sql(MIGRATIONS[0])
-    assert "Make it a timestamptz" in advice()
-
-
-def reused_id_after_a_migration(shop: Shop) -> None:
-    """The new row's time could be that of the old one in another zone. Only its payload tells them apart."""
-    row = """(1, 'publish', '{"channel":"orders","data":%d}', 0, '2026-01-01 %s')"""
-    insert = "INSERT INTO vencejo_outbox VALUES " + row
-    shop.open()
-    allow_deletes = shop.refuse_deletes()
-    shop.sql(insert % (1, "10:00"))
-    shop.await_messages("orders", [1])
-    migration = "ALTER TABLE vencejo_outbox ALTER created_at TYPE timestamp, ALTER payload TYPE json"
-    shop.sql(f"TRUNCATE vencejo_outbox; {migration}; {insert % (2, '10:15')}")
-    allow_deletes()
-    shop.await_empty()
-    same(messages(shop, "orders"), [1, 2])
-
-
-def restarted_identity_in_a_migration(shop: Shop) -> None:
-    """The new row has the old one's id and payload, and a time that could be the old one's in another zone."""
-    insert = """INSERT INTO vencejo_outbox VALUES (DEFAULT, 'publish', '{"channel":"orders","data":1}', 0, '%s')"""
-    restart = "TRUNCATE vencejo_outbox RESTART IDENTITY"
-    shop.open()
-    allow_deletes = shop.refuse_deletes()
-    shop.sql(f"{restart}; {insert % '2026-01-01 10:00'}")
-    shop.await_messages("orders", [1])
-    shop.sql(f"{restart}; {insert % '2026-01-01 11:00'}; GRANT SELECT (created_at) ON vencejo_outbox TO vencejo")
-    shop.await_messages("orders", [1, 1])
-    shop.sql(f"{restart}; {MIGRATIONS[0]}; {insert % '2026-01-01 10:15'}")
-    shop.await_messages("orders", [1, 1, 1])
-    rewrites = "ALTER TABLE vencejo_outbox SET UNLOGGED; ALTER TABLE vencejo_outbox SET LOGGED"
-    shop.sql(f"{MIGRATIONS[1]}; {rewrites}; ALTER SEQUENCE vencejo_outbox_id_seq AS integer")
-    allow_deletes()
-    shop.await_empty()
-    same(messages(shop, "orders"), [1, 1, 1])
-
-
-def ambiguous_rows(shop: Shop) -> None:
-    """A new row that is inserted before a migration, a time zone after the old one, may as well be the old one."""
-    insert = """INSERT INTO vencejo_outbox VALUES (DEFAULT, 'publish', '{"channel":"orders","data":%d}', 0, '%s')"""
-    restart = "TRUNCATE vencejo_outbox RESTART IDENTITY"
-    shop.open()
-    for number, column in enumerate(("timestamp", "timestamptz"), start=1):
-        allow_deletes = shop.refuse_deletes()
-        shop.sql(f"{restart}; {insert % (number, '2026-01-01 10:00:00.5')}")
-        shop.await_messages("orders", list(range(1, number + 1)))
-        changes_reader = number == 2
-        if changes_reader:
-            shop.kill()
-        migration = f"ALTER TABLE vencejo_outbox ALTER created_at TYPE {column} USING created_at + interval '2 hours'"
-        shop.sql(f"{restart}; {insert % (number, '2026-01-01 11:00:00.5')}; {migration}")
-        allow_deletes()
-        shop.sql("DROP FUNCTION refuse")
-        if changes_reader:
-            shop.start()
-        shop.await_empty()
-    same(messages(shop, "orders"), [1, 2])
-    records = messages(shop, FAILED)
-    same([json.loads(record["payload"])["data"] for record in records], [1, 2])
-    assert all("may be published already" in record["reason"] for record in records), records
-    shop.run("vencejo", "erase", "--room", "orders", "--offset", "2")
-    same([bool(record) for record in messages(shop, FAILED)], [True, False])
-
-
-def shifted_whole_seconds(shop: Shop) -> None:
-    """A migration that keeps the column's type moves a time in whole seconds."""
-    shop.open()
-    allow_deletes = shop.refuse_deletes()
-    shop.sql("""INSERT INTO vencejo_outbox VALUES (1, 'publish', '{"channel":"orders","data":1}', 0, '2026-01-01')""")
-    shop.await_messages("orders", [1])
-    shop.sql("ALTER TABLE vencejo_outbox ALTER created_at TYPE timestamptz USING created_at + interval '2 hours'")
-    allow_deletes()
-    shop.await_empty()
-    same((messages(shop, "orders"), len(messages(shop, FAILED))), ([1], 1))
-
-
-def rewritten_sequence(shop: Shop) -> None:
-    """Commands that give the sequence a new file, as a restart does, repeat no row whose time is in whole seconds."""
-    insert = """INSERT INTO vencejo_outbox VALUES (DEFAULT, 'publish', '{"channel":"orders","data":%d}', 0, '%s')"""
-    logged = "ALTER TABLE vencejo_outbox SET UNLOGGED; ALTER TABLE vencejo_outbox SET LOGGED"
-    sequence = "ALTER SEQUENCE vencejo_outbox_id_seq CACHE 1"
-    shift = "ALTER TABLE vencejo_outbox ALTER created_at TYPE timestamptz USING created_at + interval '2 hours'"
-    histories = [[logged, shift], [shift, logged], [f"{shift}; {sequence}"], [shift, MIGRATIONS[3], sequence]]
-    shop.open()
-    for number, statements in enumerate(histories):
-        allow_deletes = shop.refuse_deletes()
-        shop.sql(f"TRUNCATE vencejo_outbox RESTART IDENTITY; {insert % (number, '2026-01-01 10:00')}")
-        shop.await_messages("orders", list(range(number + 1)))
-        shop.kill()
-        for statement in statements:
-            shop.sql(statement)
-        allow_deletes()
-        shop.sql("DROP FUNCTION refuse")
-        shop.start()
-        shop.await_empty()
-    same(messages(shop, "orders"), list(range(len(histories))))
-    same(len(messages(shop, FAILED)), len(histories))
-
-
-def reused_id_after_setval(shop: Shop) -> None:
-    """Nothing tells this new row from the old one after a migration. It is recorded, and erased with the old one."""
-    insert = """INSERT INTO vencejo_outbox VALUES (DEFAULT, 'publish', '{"channel":"orders","data":%d}', 0, '%s')"""
-    reuse = "SELECT setval('vencejo_outbox_id_seq', max(id) - 1) FROM vencejo_outbox; DELETE FROM vencejo_outbox"
-    shop.open()
-    for number, column in enumerate(("timestamp", "timestamptz"), start=1):
-        shop.refuse_deletes()
-        shop.sql(insert % (number, "2026-01-01 10:00:00.123456"))
-        shop.await_messages("orders", list(range(1, number + 1)))
-        changes_reader = number == 2
-        if changes_reader:
-            shop.kill()
-        migration = f"ALTER TABLE vencejo_outbox ALTER created_at TYPE {column}"
-        new_row = insert % (number, "2026-01-01 11:00:00.123456")
-        shop.sql(f"DROP TRIGGER refuse ON vencejo_outbox; DROP FUNCTION refuse; {reuse}; {new_row}; {migration}")
-        if changes_reader:
-            shop.start()
-        shop.await_empty()
-    same(messages(shop, "orders"), [1, 2])
-    same([json.loads(record["payload"])["data"] for record in messages(shop, MIGRATED)], [1, 2])
-    same(messages(shop, FAILED), [])
-    same(metric(shop, "failed_rows_total"), 0)
-    shop.run("vencejo", "erase", "--room", "orders", "--offset", "1")
-    same([bool(record) for record in messages(shop, MIGRATED)], [False, True])
-    shop.run("vencejo", "erase", "--room", "orders", "--offset", "2")
-    same([bool(record) for record in messages(shop, MIGRATED)], [False, False])
-
-
-def advised_migration(shop: Shop) -> None:
-    """The conversion that doctor prints moves no time, whatever the session's time zone."""
-    shop.open()
-    shop.sql(MIGRATIONS[0])
-    advice = re.search(r"Make it a timestamptz: (.*'UTC')", shop.run("vencejo", "doctor", "--node", "n1", check=False))
-    assert advice
-    allow_deletes = shop.refuse_deletes()
-    shop.commit("orders", 1)
-    shop.await_messages("orders", [1])
-    shop.kill()
-    shop.sql(f"SET TIME ZONE 'America/St_Johns'; ALTER TABLE vencejo_outbox {advice[1]}")
-    allow_deletes()
-    shop.start()
-    shop.await_empty()
-    same([messages(shop, room) for room in ("orders", FAILED, MIGRATED)], [[1], [], []])
-    until(lambda: "skips rows that it has already published" in shop.log(), "the log line")
-
-
-def failed_rows_in_a_migration(shop: Shop) -> None:
-    """Rows that are too large or too deep to have a fingerprint are recorded once, although the reader changes."""
-    shop.open()
-    shop.sql("ALTER TABLE vencejo_outbox ALTER payload TYPE json")
-    allow_deletes = shop.refuse_deletes()
-    insert = """INSERT INTO vencejo_outbox VALUES (DEFAULT, 'publish', '{"channel":"a",  "data":%s}');"""
-    shop.sql(insert % json.dumps("x" * 2_000_000) + insert % ("[" * 200 + "]" * 200))
-    until(lambda: len(messages(shop, FAILED)) == 2, "the failed rows")
-    shop.kill()
-    shop.sql("ALTER TABLE vencejo_outbox ALTER payload TYPE jsonb")
-    allow_deletes()
-    shop.start()
-    shop.await_empty()
-    same(len(messages(shop, FAILED)), 2)
-
-
-def view(shop: Shop) -> None:
-    """A view has no system columns."""
-    shop.create_table()
-    shop.sql("CREATE VIEW waiting AS SELECT * FROM vencejo_outbox; GRANT SELECT, DELETE ON waiting TO vencejo")
-    shop.add_outbox(table="waiting")
-    shop.start()
-    shop.commit("orders", 1, 2)
-    shop.await_empty()
-    same(messages(shop, "orders"), [1, 2])
-
-
-def restarted_identity_behind_a_view(shop: Shop) -> None:
-    """Only the sequence shows that the row is new. A later migration, with new options for it, repeats nothing."""
-    insert = """INSERT INTO vencejo_outbox VALUES (DEFAULT, 'publish', '{"channel":"orders","data":1}', 0, '%s')"""
-    restart = "TRUNCATE vencejo_outbox RESTART IDENTITY"
-    create_view = "CREATE VIEW waiting AS SELECT * FROM vencejo_outbox; GRANT SELECT, DELETE ON waiting TO vencejo"
-    shop.create_table()
-    shop.sql(create_view)
-    shop.add_outbox(table="waiting")
-    shop.start()
-    allow_deletes = shop.refuse_deletes()
-    shop.sql(f"{restart}; {insert % '2026-01-01 10:00'}")
-    shop.await_messages("orders", [1])
-    shop.sql(f"DROP VIEW waiting; {MIGRATIONS[0]}; {create_view}")
-    shop.sql(f"{restart}; {insert % '2026-01-01 11:00'}")
-    shop.await_messages("orders", [1, 1])
-    shop.sql(f"DROP VIEW waiting; {MIGRATIONS[1]}; {create_view}; ALTER SEQUENCE vencejo_outbox_id_seq AS integer")
-    allow_deletes()
-    shop.await_empty()
-    same(messages(shop, "orders"), [1, 1])
-
-
 def erased_failed_rows(shop: Shop) -> None:
     """The record of a failed row goes with the message that another room has of it, or with its room."""
     shop.open()
@@ -520,35 +265,6 @@ def unanswered_statement(shop: Shop) -> None:
     shop.await_empty(90)
     assert "has not answered in time" in shop.log()
     same(messages(shop, "orders"), [1])
-
-
-def renamed_columns(shop: Shop) -> None:
-    """A row waits while a column is missing, and does not count as a bad one."""
-    shop.open()
-    for number, column in enumerate(["payload", "method", "created_at"]):
-        errors = metric(shop, "errors_total")
-        payload = json.dumps({"channel": "a", "data": number})
-        insert = f"INSERT INTO vencejo_outbox VALUES (DEFAULT, 'publish', '{payload}')"
-        shop.sql(f"ALTER TABLE vencejo_outbox RENAME {column} TO other; {insert}")
-        until(lambda errors=errors: metric(shop, "errors_total") > errors, "the error")
-        shop.sql(f"ALTER TABLE vencejo_outbox RENAME other TO {column}")
-        shop.await_empty()
-    same([messages(shop, "a"), messages(shop, FAILED)], [[0, 1, 2], []])
-
-
-def migrations_under_traffic(shop: Shop) -> None:
-    shop.open(size=3)
-    with Writers(shop.database, writers=8, pause=0.02) as writers:
-        for migration in MIGRATIONS * 2:
-            writers.await_rows(writers.rows() + 500)
-            shop.sql(migration)
-            # A time in whole seconds that moves by a zone would give a failed row, so such rows leave first.
-            if migration is MIGRATIONS[-1]:
-                whole = "SELECT FROM vencejo_outbox WHERE created_at = date_trunc('second', created_at)"
-                until(lambda query=whole: not shop.database.sql(query), "rows in whole seconds to leave")
-    shop.await_empty()
-    writers.check(shop)
-    same(sum(metric(shop, "shared", node) for node in range(3)), 0)
 
 
 def reader_without_outbox(shop: Shop) -> None:
@@ -828,12 +544,9 @@ def switch_over(east: Shop) -> None:
 if __name__ == "__main__":
     drills = [killed_reader, transactions, centrifugo, bad_rows, pgbouncer, quoted_table, wrong_password, doctor]
     drills += [low_level, faults, long_outage, reused_ids, standby, switch_over, unreadable_row, locked_row]
-    drills += [without_trigger, migrated_rows, migrations_under_traffic, reader_without_outbox, oversized_row]
-    drills += [renamed_columns, migrated_rows_at_level_5, migrated_rows_after_an_upgrade, reused_id_after_a_migration]
-    drills += [restarted_identity_in_a_migration, failed_rows_in_a_migration, view, unanswered_statement]
-    drills += [unlogged_partition, restarted_identity_behind_a_view, erased_failed_rows, ambiguous_rows]
-    drills += [shifted_whole_seconds, failed_row_in_a_new_cluster, erased_invalid_edit]
-    drills += [rewritten_sequence, reused_id_after_setval, advised_migration]
+    drills += [without_trigger, reader_without_outbox, oversized_row, unanswered_statement, unlogged_partition]
+    drills += [erased_failed_rows, failed_row_in_a_new_cluster, erased_invalid_edit]
+    drills += migrations.DRILLS
     main(
         {"manual": (manual, lambda: Page("web/postgres-outbox.md"))}
         | {drill.__name__: (drill, Region) for drill in (redis_mode, no_library)}
