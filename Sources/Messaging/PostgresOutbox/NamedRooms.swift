@@ -2,8 +2,9 @@ import JSON
 import Primitives
 import Rooms
 
-/// Finds the rooms that an invalid API call was meant for, and the messages that it was meant to change, so that
-/// erasing one of them also erases the record of the failed row.
+/// Finds the rooms that an invalid API call in an outbox row was meant for, and the messages that it was meant to
+/// change. The outbox publishes a record of such a row, with an excerpt of its payload, to the room of failed rows.
+/// Erasing one of the rooms or messages found here also erases that record.
 ///
 /// The API's own decoder has rejected the call, which may be cut off, nested too deeply or have unknown members. This
 /// type reads only `channel`, `channels`, `offset` and the `commands` of a batch, and keeps what it has found before an
@@ -13,13 +14,15 @@ struct NamedRooms {
     private static let countMax = 16_384
     private static let nameBytesMax = 255
 
-    /// Each room once, in the order of the payload, and the messages.
+    /// What was found, in the order of the payload. Each room appears once with the position `notStored`. A call with
+    /// an `offset` adds a further element, for the message at that offset.
     private(set) var sources: [MessageOrigin.Source] = []
     private var lastRoom: RoomName?
     private var known: Set<RoomName> = []
     /// The number of names that were read, including repeated ones.
     private var names = 0
-    /// The number of members with names that the reading has entered and not left. Only an error leaves any open.
+    /// How many `channel`, `channels` and `commands` members are only partly read. If an error ends the reading while
+    /// this is above 0, the unread part may name more rooms.
     private var openMembers = 0
     private var hasMissedName = false
 
@@ -28,7 +31,8 @@ struct NamedRooms {
     var isComplete: Bool { names > 0 && openMembers == 0 && !hasMissedName }
 
     init(in row: OutboxRow) {
-        // A truncated payload always ends in an error, and its last members are in the tail.
+        // Of an oversized row, only the start (`payload`) and the end (`tail`) are fetched. Reading that start always
+        // ends in an error. The room may be in the tail, because jsonb puts `channel` after `data`.
         if !read(row.payload), !row.isTruncated { hasMissedName = true }
         if names == 0 { _ = read(NamedRooms.lastMembers(in: row.tail)) }
     }

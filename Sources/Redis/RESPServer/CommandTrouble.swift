@@ -1,5 +1,5 @@
-/// Decides which slow or failed Redis commands are reported to operators. Errors that are part of a client library's
-/// routine are not.
+/// Decides which slow or failed Redis commands are reported to operators, in metrics and in `vencejo events` (the
+/// kinds `slow_commands` and `redis_errors`). Errors that are part of a client library's routine are not.
 enum CommandTrouble {
     /// A command that takes at least this long is reported as slow.
     static let slowMicroseconds: UInt64 = 100_000

@@ -2,10 +2,11 @@ import Primitives
 
 /// The requests for receipts that an owner has yet to answer. A *cursor* is a consumer's position in a room, and a
 /// relay asks for a *receipt* to learn that the cursors it has sent are stored. The owner therefore answers only once
-/// the log entry with those cursors is applied.
+/// the log entry with those cursors is applied. Until it has the receipt, the relay keeps the cursors and resends them.
 struct CursorReceipts {
     private struct Row {
         let node: NodeID
+        /// The relay's number for the request, which the receipt repeats.
         let token: UInt64
         /// The number of log entries that the owner has yet to propose to Raft. Counts only those that it had collected
         /// before the request arrived.

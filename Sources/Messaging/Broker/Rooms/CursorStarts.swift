@@ -7,9 +7,9 @@ import Rooms
 /// a start is the `CursorUpdate` that creates it, at the position where the consumer subscribes. A later start would
 /// move the cursor forward, past messages that a session has been given but has not acknowledged.
 ///
-/// The owner announces this rule with `FetchReply.keepsFirstCursor` when a relay looks up a cursor. A hub that finds
-/// an earlier position stored than the start it has sent then knows that its start will have no effect, and begins the
-/// subscription at the stored position.
+/// After sending a start, a hub looks the cursor up until it is stored. Suppose the hub has sent offset 9, but finds 7,
+/// which another attempt to subscribe has stored first. If the reply has `FetchReply.keepsFirstCursor`, the owner
+/// follows this rule, so the cursor will stay at 7. The hub then stops waiting for 9, and begins after 7.
 ///
 /// This must work at every feature level, so two signals are encoded in messages that older nodes accept:
 /// - A relay marks an update as a start by sending it twice in one message.

@@ -18,8 +18,8 @@ final class FollowRun {
         case complete
     }
 
-    /// For how many seconds a server may be unreachable. A longer outage ends the export, because applications may have
-    /// begun to use the target, and their writes must not be overwritten.
+    /// For how many seconds a server may be unreachable. A longer outage ends the export. If the source is down for
+    /// that long, applications may have gone back to the target, and resuming would overwrite their writes.
     private static let timeout = 60.0
     /// Once this many changed keys are waiting, the export forgets them and begins a pass, which is cheaper.
     private static let changesMax = 1_000_000
