@@ -38,7 +38,8 @@ struct LookAhead {
     /// Schedules, begins or continues a pass, after a batch in which rows were held back. Returns true if the next read
     /// should skip those rows. If it returns false, call `endPass`.
     ///
-    /// - Parameter maySkip: true if the table may have more rows, and those are allowed to overtake the held rows.
+    /// - Parameter maySkip: true if the table may have more rows, and those are allowed to overtake the held rows. They
+    ///   are not if, for example, a request without a room is held back, because that holds back all later requests.
     mutating func advance(past batch: OutboxBatch, maySkip: Bool, at now: Instant) -> Bool {
         assert(batch.delay != nil, "only rows that are held back are skipped")
         var pass: Pass
@@ -58,7 +59,8 @@ struct LookAhead {
     }
 
     /// Cancels the scheduled pass. Call it when a batch has held nothing back. That cannot happen during a pass,
-    /// because each batch then inherits the held rooms of the batch before it, and their `delay`.
+    /// because each batch then inherits the held rooms of the batch before it, and the reason why they are held back
+    /// (`OutboxBatch.delay`).
     mutating func reset() {
         assert(!isPassing, "each batch of a pass inherits the delay of the one before")
         state = .idle
@@ -69,7 +71,8 @@ struct LookAhead {
         if isPassing { state = .scheduled(due: now + LookAhead.pause) }
     }
 
-    /// Ends the pass, if there is one. The next may begin at once.
+    /// Ends the pass, if there is one. The next may begin at once. Call it instead of `endPass` when the reader has to
+    /// send the table's rows again from the start, as it does when the cluster reaches feature level 6.
     mutating func cancelPass() {
         if let pass { state = .scheduled(due: pass.due) }
     }

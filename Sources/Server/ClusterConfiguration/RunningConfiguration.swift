@@ -66,6 +66,8 @@ extension ClusterConfiguration {
         running.log.retention = new.log.retention
         running.webhooks = new.webhooks
         running.pusherApps = new.pusherApps
+        // A lifecycle room that the file named at startup stays until a restart. If the file named none, the node
+        // supplies one for as long as a Pusher app's webhook needs it, so that room comes and goes with the apps.
         if lifecycle.room.isEmpty || lifecycle.room == PusherApp.impliedLifecycleRoom {
             running.lifecycle.room = new.needsLifecycleRoom ? PusherApp.impliedLifecycleRoom : ""
         }

@@ -107,7 +107,8 @@ package final class LiveSettings: Sendable {
     /// Registers a check whose warning appears in the report of a reload.
     package func warn(_ warning: @escaping Warning) { state.withLock { $0.warnings.append(warning) } }
 
-    /// Runs `body`, and then unregisters the parts that it has added.
+    /// Runs `body`, and then unregisters the parts that it has added. After `vencejo bootstrap`, a node stops its
+    /// components and starts new ones in the same process. The stopped ones must not be called at later reloads.
     package func scoped<Value>(_ body: () async throws -> Value) async rethrows -> Value {
         let before = state.withLock { ($0.keys, $0.parts, $0.warnings) }
         defer { state.withLock { ($0.keys, $0.parts, $0.warnings) = before } }

@@ -23,7 +23,8 @@ package struct OutboxExchanges {
     /// Whether the database role may read `pg_stat_activity`. Nil until the database has been asked.
     private var seesSessions: Bool?
     /// Whether the database role may read the table's system columns, such as `xmin`. Nil until the database has been
-    /// asked, and again after a failed exchange.
+    /// asked, and again after a failed exchange. Those columns show whether a row was written after the table was last
+    /// altered, in which case no migration has moved its `created_at` (`OutboxCreation.hasOriginalTime`).
     private var seesVersions: Bool?
     /// Whether a DELETE has ever reported a deleted row. Until then, the reported count is not trusted: a rule or a
     /// trigger can make a DELETE that works report no rows.
@@ -76,6 +77,8 @@ package struct OutboxExchanges {
             default: page.rows.append(OutboxExchanges.row(values, connection))
             }
         }
+        // The facts, by index: 0, the server is in recovery; 1, the table has another reader; 2, the payload is jsonb;
+        // 3, the sequence that generates the IDs; 4, the table's OID; 5 and 6, the columns' types and revisions.
         guard facts.first == "f" else {
             throw OutboxFailure(reason: "the server is in recovery; connect to the primary")
         }
@@ -85,6 +88,7 @@ package struct OutboxExchanges {
             throw OutboxFailure(reason: reason, mayBeOfOneRow: true)
         }
         countsDeletions = countsDeletions || deleted > 0
+        // If DELETE has found fewer rows than it was given, another reader may have deleted them (`OtherReaderWatch`).
         page.hasMissedRows = countsDeletions && !options.isolatesRows && deleted < wanted.count
         page.hasOtherReader = facts[1] == "t"
         let numbers: [UInt64] = facts[4...].map(OutboxSQL.hash)

@@ -39,7 +39,8 @@ final class OwnerHandover {
     }
 
     /// Whether the owner must not propose entries. An entry proposed during the flush might be applied only by the
-    /// successor, and its messages would then reach no pattern subscriber.
+    /// successor. The successor sends pattern subscribers nothing from the entries that it inherits, because the former
+    /// owner may have sent those messages already. The entry's messages would thus reach no pattern subscriber.
     var stopsProposals: Bool { phase == .flushing }
 
     /// Sends a pause (`RelaySignal.pause`) to the relays of all nodes that are registered with the owner.

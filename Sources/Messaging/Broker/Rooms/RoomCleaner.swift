@@ -34,7 +34,8 @@ final class RoomCleaner {
 
     /// Whether to propose an expiry. Something must be due, so that an idle partition writes no needless entries. An
     /// expiry begins at most once per `BrokerSettings.housekeeping`, or once per Raft tick in a partition near its
-    /// limit of rooms.
+    /// limit of rooms. A partition that still has the format of version 0.1.0 gets an expiry at every `housekeeping`
+    /// interval, whether or not something is due.
     ///
     /// Besides messages, an expiry removes the records with which the partition detects a relay's repeated commands,
     /// once that relay has long been silent (`RelayStreams.expire`). An expiry is therefore also proposed, even if no
@@ -53,6 +54,7 @@ final class RoomCleaner {
 
     /// Proposes to remove what has expired. `limit` and the result, the work done, are in units of the `WorkBudget`.
     private func expire(limit: Int) -> Int {
+        // A room's *slot* is its index in `PartitionState.rooms`. The command names the rooms by their slots.
         let (slots, units) = owner.state.expiredSlots(at: owner.timeOfEntry(), limit: limit)
         hasMoreExpired = expiresInSteps && units >= limit
         owner.gather { if expiresInSteps { $0.expire(slots: slots) } else { $0.housekeeping() } }

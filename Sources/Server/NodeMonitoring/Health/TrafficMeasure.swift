@@ -133,6 +133,7 @@ struct TrafficMeasure: Sendable {
         Self("redis_connections", "new Redis connections", "resp_connections_total", minimumAfterRise: 300),
         Self("redis_bytes", "bytes sent to Redis clients", "resp_bytes_out_total", minimumAfterRise: 5e6),
         Self("redis_input", "bytes received from Redis clients", "resp_bytes_in_total", minimumAfterRise: 5e6),
+        // A level is an average, so a minimum of 0.9 includes a single client that is there nearly all the time.
         Self("redis_workers", "Redis clients that wait for jobs", "blocked_clients", minimumBeforeFall: 0.9),
         Self("redis_subscribers", "Redis subscribers", "resp_subscribers", minimumBeforeFall: 0.9),
         Self("redis_deliveries", "messages to Redis subscribers", "resp_deliveries_total", minimumBeforeFall: 20),

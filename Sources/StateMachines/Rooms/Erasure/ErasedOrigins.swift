@@ -27,6 +27,8 @@ package struct ErasedOrigins: Sendable {
                 users[user] = max(users[user] ?? 0, record.before)
                 continue
             }
+            // `anyRoom` is the source of content whose room is unknown, such as an outbox row with a syntax error. That
+            // content may have been meant for this room, so erasing any whole room counts as erasing `anyRoom` too.
             if record.scope == .room {
                 let latest = max(rooms[MessageOrigin.Source.anyRoom.room]?.lastRoomErasure ?? 0, record.before)
                 rooms[MessageOrigin.Source.anyRoom.room] = Room(lastRoomErasure: latest)
