@@ -53,8 +53,11 @@ package struct CopiedKeys {
         return written.matches(found, at: time)
     }
 
+    /// Forgets a key. To check a restarted target, `FollowTarget` removes each key that it finds there from a copy of
+    /// these digests. The keys that remain in the copy are missing from the target.
     package mutating func remove(_ key: Change) { values[key.name] = nil }
 
+    /// Whether all remaining keys have expired by `time`, which explains why the target lacks them.
     package func haveAllExpired(at time: Int64) -> Bool { values.values.allSatisfy { $0.hasExpired(at: time) } }
 }
 

@@ -10,6 +10,7 @@ final class CursorKeeper {
     /// `RoomOwner` holds this keeper, and so outlives it.
     private unowned let owner: RoomOwner
     private let context: ShardContext
+    /// Consumers' failed attempts to process a message, which may not be applied yet.
     private var failures = RecentFailures()
     private var receipts = CursorReceipts()
     private var starts = CursorStarts()
@@ -19,6 +20,8 @@ final class CursorKeeper {
         context = owner.context
     }
 
+    /// The partition's owner no longer accepts writes: its ownership has ended, or its cluster has stopped being the
+    /// primary. In the second case the owner goes on serving reads, and `ownershipEnded` is not called.
     func writesStopped() { failures = RecentFailures() }
 
     func ownershipEnded() {

@@ -11,7 +11,7 @@ package struct StalledConsumer: Codable, Equatable, Sendable {
     /// The number of messages that wait for the consumer.
     package let lag: UInt64
     /// When the consumer last used its cursor or began to fall behind, whichever is earlier, in milliseconds since
-    /// 1970.
+    /// 1970. The earlier time counts, so that a consumer is reported if it is idle, and also if it is active but slow.
     package let since: UInt64
 
     package init(_ consumer: LaggingConsumer, since: UInt64) {

@@ -13,7 +13,8 @@ import Primitives
 package struct FoldReplay: Sendable {
     private enum Pass { case survey, fold }
 
-    /// A body that is too large for one `SpillRecord` is written in parts of this size.
+    /// A body above `FoldedMessage.spilledBytesMax` is written in parts of this size. Such a body stays in memory, but
+    /// only the owner has folded it, so the log has to carry it to the replicas, which join the parts.
     private static let partBytes = 1 << 20
 
     package let room: RoomName

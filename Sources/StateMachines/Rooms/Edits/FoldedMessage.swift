@@ -14,8 +14,9 @@ struct FoldedMessage: Sendable {
         /// The body is too large for a log entry, so `SpilledMessages` keeps it in memory. Only the copies of a message
         /// in a `SpillBlock` or a `SpillRecord` have this case.
         case oversized(size: Int)
-        /// A change has removed the message. The log may still hold a backend's edits of its text, which name no
-        /// sender. The sender is kept here so that erasing that user finds the message, and with it those edits.
+        /// A change has removed the message. `sender` is the user who published the original, and is kept for erasure.
+        /// For example, Ann publishes a message, a backend edits it, and it is removed. The edit is still in the log,
+        /// but does not name Ann. Erasing Ann finds the message by `sender`, and erases the edit along with it.
         case removed(sender: UserKey)
         case erased
         /// The message cannot be rebuilt: by the time `FoldReplay` read the history, the original had expired, and only
@@ -36,6 +37,7 @@ struct FoldedMessage: Sendable {
     private static let quote = UInt8(ascii: "\"")
 
     let offset: UInt64
+    /// When the original message was published.
     let timestamp: Timestamp
     /// The offset and the time of the latest change, or of the message itself if it was never changed.
     private(set) var version: UInt64
@@ -97,7 +99,8 @@ struct FoldedMessage: Sendable {
         return message
     }
 
-    /// Whether the message may still have the content of a change at this offset, which is after its own.
+    /// Whether the message's data or tags may still contain what the publication at `offset` wrote, if that was a
+    /// change to this message. `offset` must be greater than `self.offset`.
     func mayHave(changeAt offset: UInt64) -> Bool {
         switch content {
         case .resident, .spilled, .oversized: version == offset || version > offset && hasEarlierChanges
@@ -155,9 +158,11 @@ struct FoldedMessage: Sendable {
 
     /// Returns the bytes of `message` that a binary append extends, or nil if the message is text.
     ///
-    /// A payload that is stored as JSON counts as bytes, because the first part of binary data can happen to be valid
-    /// JSON. Only a JSON string is text, unless its `ScalarMark` shows that the client sent it in base64, as bytes. An
-    /// empty string counts as no bytes, so that it can begin either a text or a binary message.
+    /// The first part of binary data can happen to be valid JSON, and is then stored as JSON. So the payload decides:
+    /// - A JSON string such as `"abc"` is text.
+    /// - The empty string `""` is zero bytes, so that it can begin either a text or a binary message.
+    /// - A string that was published as `b64data`, which a `ScalarMark` in the tags shows, is bytes, with its quotes.
+    /// - Any other payload is bytes, even JSON such as `123`.
     private static func bytes(of message: MessageBody) -> ArraySlice<UInt8>? {
         guard message.isJSON, !message.tags.starts(with: ScalarMark.emptyTags.dropLast()),
             let text = appendable(in: message)

@@ -183,6 +183,10 @@ struct SpilledMessages: Sendable {
 
     /// Returns all messages from `from` on, or those below `from` if `order` is `.reversed`. They are split over
     /// iterators that are each sorted by `order`. The caller merges the iterators.
+    ///
+    /// If `order` is `.versions`, `from` is a version, and one iterator is enough. Otherwise `from` is an offset, and
+    /// there are two. The blocks are sorted by version, which puts only the unchanged messages in offset order, so the
+    /// changed ones come from the index `changed`.
     func messages(in order: FoldOrder, from: UInt64) -> [AnyIterator<FoldedMessage>] {
         guard count > 0 else { return [] }
         guard order != .versions else { return [byVersion(from: from, isReversed: false) { _ in true }] }

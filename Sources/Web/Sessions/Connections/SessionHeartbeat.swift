@@ -54,6 +54,7 @@ struct SessionHeartbeat {
     /// Chooses the tightest heartbeat afresh, from the node's and those of the session's rooms.
     func chooseProfile() {
         session.heartbeatChoice.namespace = -1
+        // `room` is -1 while a subscription is waiting for the broker's answer.
         for membership in session.memberships where membership.room >= 0 { joined(namespace: membership.namespace) }
     }
 
