@@ -59,6 +59,7 @@ final class RecordConfirmations {
         nextAsk = context.now + RecordConfirmations.askInterval
         for node in context.control.members.map(\.id)
         where context.isReachable(node) && waits.contains(where: { !$0.confirmed.contains(node) }) {
+            // A token matches a reply to its query. None is needed here, because any reply shows what a node has.
             context.send(.recordsQuery(token: 0), to: node)
         }
     }

@@ -59,12 +59,13 @@ struct ErasureSearch: Sendable {
 
     /// About how much of the log is read for the sample of one room.
     private static let sampleBytes = 64 << 10
-    /// The most log entries that a pass over the log reads at once.
+    /// A pass over the log reads up to about this many entries at once.
     private static let passEntries: LogIndex = 4096
     /// The prefix of a cursor once the pass over the log is complete, and only folded messages and rows are left.
     private static let afterPass = "after"
 
     let goal: Goal
+    /// Keeps an unfinished pass until its next page is requested.
     let passes: LogPasses
     /// Reads the log entries at these indexes. A size limit may leave out the later ones. Returns none if the log
     /// cannot be read.
@@ -131,10 +132,13 @@ struct ErasureSearch: Sendable {
             let end = prefix.isEmpty ? UInt64.max : state.head(of: room).first
             while place.part != .end {
                 let isFull = bytes >= ErasureSearch.pageBytes || MonotonicClock.now() >= deadline
+                // A page must not end at the cursor at which it began, or the caller would request it again forever.
                 if isFull, prefix + place.cursor != cursor {
                     answer.next = prefix + place.cursor
                     return answer
                 }
+                // Once per room, report the user's messages that have been removed from an editable room. A backend's
+                // edits of them name no sender, so the search by sender would miss those edits.
                 if case .messages(let filter) = goal, place.part == .folded, place.offset == 0 {
                     let removed = filter.removedMessages(of: room, in: state).filter { $0 < end }
                     bytes += answer.add(ErasureAnswer.Finding(room: Hex.text(Array(room.bytes)), offsets: removed))

@@ -170,6 +170,7 @@ package struct NodeCauses {
         }
     }
 
+    /// Reports what a sample of the Redis keys shows, such as long lists or typical TTLs, to help explain an alert.
     package func keySample(_ finding: KeySample?) -> [Cause] {
         guard let finding, !finding.text.isEmpty else { return [] }
         return [

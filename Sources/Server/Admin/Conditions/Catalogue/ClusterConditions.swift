@@ -1,6 +1,7 @@
 /// The alerts (`Condition`) about nodes, their links, replicas, settings, backups and certificates. `for:` is how many
 /// seconds a condition must hold before it is reported, and `run:` is the command that shows the cause. Shared signals,
-/// such as `linkDown` and `isolated`, are defined in `ConditionGroup`.
+/// such as `linkDown` and `isolated`, are defined in `ConditionGroup`. `.failedScrapes` and `.acrossNodes` work only in
+/// Prometheus: when a node checks the conditions itself, they never hold.
 enum ClusterConditions: ConditionGroup {
     static let all: [Condition] = [
         Condition(

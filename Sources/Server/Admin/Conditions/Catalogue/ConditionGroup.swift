@@ -36,7 +36,8 @@ extension ConditionGroup {
     static var keysFull: Signal { keysUsage.unless(keysUsage.below(1)) }
     /// Refused or invalid requests exceed the share of received messages that `slo.error_ratio` allows.
     static var refusing: Signal {
-        // `or` keeps only its left side where both have a value, so each counter is compared by itself.
+        // Each counter is compared with `allowed` before `or` joins them. `a.or(b).above(allowed)` would never check
+        // `b`, because `or` keeps only its left side where both have a value.
         let allowed = Signal.increase("messages_received_total").times(ratio("errors"))
         return Signal.increase("requests_refused_total").summed(over: "reason").above(allowed)
             .or(.increase("publishes_refused_total").above(allowed))
