@@ -20,21 +20,21 @@ struct NamedRooms {
     private var lastRoom: RoomName?
     private var known: Set<RoomName> = []
     /// The number of names that were read, including repeated ones.
-    private var names = 0
+    private var nameCount = 0
     /// How many `channel`, `channels` and `commands` members are only partly read. If an error ends the reading while
     /// this is above 0, the unread part may name more rooms.
-    private var openMembers = 0
+    private var partlyReadMembers = 0
     private var hasMissedName = false
 
     /// False if the call may have been meant for other rooms too. That includes a call that names no room, because its
     /// `channel` may be misspelled.
-    var isComplete: Bool { names > 0 && openMembers == 0 && !hasMissedName }
+    var isComplete: Bool { nameCount > 0 && partlyReadMembers == 0 && !hasMissedName }
 
     init(in row: OutboxRow) {
         // Of an oversized row, only the start (`payload`) and the end (`tail`) are fetched. Reading that start always
         // ends in an error. The room may be in the tail, because jsonb puts `channel` after `data`.
         if !read(row.payload), !row.isTruncated { hasMissedName = true }
-        if names == 0 { _ = read(NamedRooms.lastMembers(in: row.tail)) }
+        if nameCount == 0 { _ = read(NamedRooms.lastMembers(in: row.tail)) }
     }
 
     /// Returns false unless the text is one whole JSON value.
@@ -57,19 +57,19 @@ struct NamedRooms {
         while let name = try scanner.nextMember() {
             switch String(decoding: scanner.text(name), as: UTF8.self).lowercased() {
             case "channel", "channels":
-                openMembers += 1
+                partlyReadMembers += 1
                 if try scanner.peek() == UInt8(ascii: "[") {
                     try scanner.enterArray()
                     while try scanner.nextElement() { try readRoom(&scanner) }
                 } else {
                     try readRoom(&scanner)
                 }
-                openMembers -= 1
+                partlyReadMembers -= 1
             case "commands" where !isInBatch:
                 guard try NamedRooms.enter("[", &scanner) else { continue }
-                openMembers += 1
+                partlyReadMembers += 1
                 while try scanner.nextElement() { try readCommand(&scanner) }
-                openMembers -= 1
+                partlyReadMembers -= 1
             case "offset":
                 let value = try scanner.value()
                 offset = scanner.unsigned(value)
@@ -80,11 +80,11 @@ struct NamedRooms {
 
     /// Reads one command of a batch, which is an object that maps a method's name to its call.
     private mutating func readCommand(_ scanner: inout JSONScanner) throws(JSONError) {
-        let earlierNames = names
+        let earlierCount = nameCount
         if try NamedRooms.enter("{", &scanner) {
             while try scanner.nextMember() != nil { try readCall(&scanner, isInBatch: true) }
         }
-        if names == earlierNames { hasMissedName = true }
+        if nameCount == earlierCount { hasMissedName = true }
     }
 
     private mutating func readRoom(_ scanner: inout JSONScanner) throws(JSONError) {
@@ -93,7 +93,7 @@ struct NamedRooms {
             hasMissedName = true
             return
         }
-        names += 1
+        nameCount += 1
         let room = RoomName(Array(scanner.text(value)))
         guard (1...NamedRooms.nameBytesMax).contains(room.count) else { return }
         lastRoom = room

@@ -107,7 +107,7 @@ package struct RESPSettings: Sendable {
     package var readsNearby = false
     /// The reply sizes at which MEMORY DOCTOR reports a key (`big-key-bytes`, `big-key-elements`).
     var bigKeys = BigKeys.Limits()
-    /// Keys that the node remembers for clients with CLIENT TRACKING; 0: no limit (`tracking-registry-max-keys`).
+    /// Keys that the node remembers for clients with CLIENT TRACKING; 0: no limit (`tracking-table-max-keys`).
     package var trackedKeys = 1_000_000
     /// What CONFIG SET has given to parameters that have no effect, by name.
     var inertParameters: [String: String] = [:]

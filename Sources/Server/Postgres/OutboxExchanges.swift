@@ -25,7 +25,7 @@ package struct OutboxExchanges {
     /// Whether the database role may read the table's system columns, such as `xmin`. Nil until the database has been
     /// asked, and again after a failed exchange. Those columns show whether a row was written after the table was last
     /// altered, in which case no migration has moved its `created_at` (`OutboxCreation.hasOriginalTime`).
-    private var seesVersions: Bool?
+    private var seesSystemColumns: Bool?
     /// Whether a DELETE has ever reported a deleted row. Until then, the reported count is not trusted: a rule or a
     /// trigger can make a DELETE that works report no rows.
     private var countsDeletions = false
@@ -45,8 +45,8 @@ package struct OutboxExchanges {
             if seesSessions == nil { seesSessions = try connection.query(OutboxSQL.seesSessions) == [["t"]] }
             options.looksForOthers = seesSessions == true
         }
-        if seesVersions == nil { seesVersions = try connection.query(sql.seesVersions) == [["t"]] }
-        options.readsVersions = seesVersions == true
+        if seesSystemColumns == nil { seesSystemColumns = try connection.query(sql.seesSystemColumns) == [["t"]] }
+        options.readsSystemColumns = seesSystemColumns == true
         do {
             let page = try read(request, options, connection)
             if !page.undeleted.isEmpty || page.rows.contains(where: { !$0.key.isReadable }) {
@@ -54,7 +54,7 @@ package struct OutboxExchanges {
             }
             return page
         } catch {
-            seesVersions = nil
+            seesSystemColumns = nil
             if error.mayBeOfOneRow { isolatesUntil = now + OutboxExchanges.isolation }
             throw error
         }

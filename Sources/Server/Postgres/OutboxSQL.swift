@@ -97,7 +97,7 @@ package struct OutboxSQL: Sendable {
         /// Marks the statements, so that other readers of the table notice this one.
         var reader: UInt64?
         var looksForOthers = false
-        var readsVersions = false
+        var readsSystemColumns = false
     }
 
     /// The SQLSTATEs of two timeouts, an untranslatable character, a text above 1 GB, and a failed allocation.
@@ -109,7 +109,7 @@ package struct OutboxSQL: Sendable {
         """
 
     /// A view has no system columns, and a grant of single columns does not include them.
-    var seesVersions: String {
+    var seesSystemColumns: String {
         """
         SELECT relkind IN ('r', 'p') AND has_table_privilege(oid, 'SELECT')
         FROM pg_class WHERE oid = \(OutboxSQL.literal(table))::regclass
@@ -290,7 +290,7 @@ package struct OutboxSQL: Sendable {
                             CASE WHEN pg_typeof(t.created_at) = 'timestamp'::regtype
                                 THEN extract(epoch FROM t.created_at::timestamp)
                                 ELSE extract(epoch FROM t.created_at::timestamptz) END AS seconds_as_utc,
-                            \(options.readsVersions ? OutboxSQL.hasOriginalTime : "false") AS is_original,
+                            \(options.readsSystemColumns ? OutboxSQL.hasOriginalTime : "false") AS is_original,
                             \(isReadable) AS is_readable, \(isOversized) AS is_oversized,
                             \(OutboxSQL.bytes("t.method", if: isReadable)) AS method,
                             CASE WHEN \(isOversized) THEN ''

@@ -13,7 +13,7 @@ package struct AdminPorts: ErasureTransport {
     package var isStandalone: Bool { cluster.configuration.mode == .standalone }
 
     /// Looks up the cluster's members again, because they may change while an erasure runs.
-    package func renewed() async -> AdminPorts { await AdminPorts(cluster.configuration) }
+    package func withCurrentMembers() async -> AdminPorts { await AdminPorts(cluster.configuration) }
 
     package func send(_ path: String, isPost: Bool, to node: String, timeout: Interval) async throws(ErasureFailure)
         -> Response

@@ -147,10 +147,10 @@ private func newPartition(
         #expect(state.isCrowded)
         #expect([due - 1, due].map(state.isHousekeepingDue) == [false, true])
         #expect([due - 1, due].map { Set(state.overdueRooms(at: $0, limit: 9)) } == [[], [a, b]])
-        #expect([1, 9].map { state.expiredSlots(at: due, limit: $0).units } == [1, 2])
+        #expect([1, 9].map { state.expiredRoomSlots(at: due, limit: $0).units } == [1, 2])
 
         partition.now = due
-        try partition.entry { $0.expire(slots: state.expiredSlots(at: due, limit: 9).slots) }
+        try partition.entry { $0.expire(slots: state.expiredRoomSlots(at: due, limit: 9).slots) }
         for room in [a, c] { partition.state.delayVacancy(of: room, until: due + 1) }
         let vacant = [due - 1, due, due + 1].map { Set(partition.state.vacantRooms(since: $0, limit: 9)) }
         #expect(vacant == [[], [b], [a, b]])

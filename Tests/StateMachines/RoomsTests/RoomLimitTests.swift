@@ -114,7 +114,7 @@ import Testing
         try partition.entry { $0.adopt(format: PartitionFormat.newest) }
         for key in 0..<65 { try partition.publish("a", ["x"], key: "\(key)") }
         let logged: Int = partition.log[2...].map(\.data.count).reduce(0, +)
-        let (state, work) = (partition.state, partition.state.expiredSlots(at: .max, limit: 9).units)
+        let (state, work) = (partition.state, partition.state.expiredRoomSlots(at: .max, limit: 9).units)
         let figures: [Int] = [state.logBytes, state.tailBytes, state.retainedBytes, state.forgottenBytes, work]
         // A message weighs 74 bytes in the cache and 51 in the log.
         #expect(figures == [logged, 4810, 51, 3264, 5])

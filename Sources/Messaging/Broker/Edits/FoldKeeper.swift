@@ -38,7 +38,7 @@ final class FoldKeeper {
     private let evicting = PacedTask(.timers)
     /// True once this owner has added to a log entry the command that switches the partition to the spill format.
     private var hasRequestedSpillFormat = false
-    private var nextEviction = Instant.zero
+    private var nextSpill = Instant.zero
     private var replaying = Replaying.idle
     private var nextReplay = Instant.zero
     /// The room to replay next, because a client is waiting for it. Only the latest such room is remembered.
@@ -79,7 +79,7 @@ final class FoldKeeper {
             owner.gather { $0.adopt(format: PartitionFormat.spill) }
         }
         guard owner.withState({ $0.canSpill }), context.disk != .full else { return }
-        if excess > 0, !writes.isEvicting, context.now >= nextEviction {
+        if excess > 0, !writes.isSpilling, context.now >= nextSpill {
             evicting.request(for: owner) { [self] _ in evict() }
         }
         if !writes.isReplaying, context.now >= nextReplay { replay() }
@@ -112,12 +112,12 @@ final class FoldKeeper {
 
     /// Returns the units of work.
     private func evict() -> Int {
-        guard excess > 0, !writes.isEvicting else { return 0 }
+        guard excess > 0, !writes.isSpilling else { return 0 }
         // Freeing more than the excess makes the records larger, and the rounds fewer.
         let bytes = min(excess + context.settings.foldedBytesPerPartition / 4, FoldKeeper.evictionBytes)
         let records = owner.withState { [time = owner.time] in $0.evictions(bytes: bytes, at: time) }
-        if records.isEmpty { nextEviction = context.now + FoldKeeper.retryDelay }
-        for record in records { write(record, as: .eviction(record.room, lastVersion: record.lastVersion)) }
+        if records.isEmpty { nextSpill = context.now + FoldKeeper.retryDelay }
+        for record in records { write(record, as: .spill(record.room, lastVersion: record.lastVersion)) }
         return records.reduce(1) { $0 + 1 + WorkBudget.units(bytes: $1.bodyBytes) / 4 }
     }
 

@@ -10,7 +10,7 @@ struct FoldWrites {
     enum Subject {
         /// A `SpillRecord`, which *spills* folded messages: it moves their bodies from memory to the log. This one
         /// covers the room's messages whose `FoldedMessage.version` is at most `lastVersion`.
-        case eviction(RoomName, lastVersion: UInt64)
+        case spill(RoomName, lastVersion: UInt64)
         /// A change to a spilled message. The message's body was read from the log, and is written with the change.
         case load(ChangedMessage)
         /// A spill record from a `FoldReplay`, which folds the part of a room's history that is not folded yet.
@@ -35,25 +35,25 @@ struct FoldWrites {
     /// In log order.
     private var writes: [Write] = []
     /// By room: the `lastVersion` of its newest eviction in flight.
-    private var evictions: [RoomName: UInt64] = [:]
+    private var spills: [RoomName: UInt64] = [:]
     private var loads: Set<ChangedMessage> = []
     private var replays = 0
 
-    var isEvicting: Bool { !evictions.isEmpty }
+    var isSpilling: Bool { !spills.isEmpty }
     var isReplaying: Bool { replays > 0 }
     /// The partition's number of erasures when the oldest write in flight was added. Nil if nothing is in flight. A
     /// rewrite of the log may count only these erasures as done, because a write in flight could put the text of a
     /// later erasure back into the log.
     var lowestErasureCount: UInt64? { writes.first?.erasures }
 
-    func isEvicting(_ version: UInt64, of room: RoomName) -> Bool { version <= evictions[room] ?? 0 }
+    func isSpilling(_ version: UInt64, of room: RoomName) -> Bool { version <= spills[room] ?? 0 }
     func isLoading(_ message: ChangedMessage) -> Bool { loads.contains(message) }
 
     /// - Parameter entries: the owner's number of unproposed entries, of which the last has the command.
     mutating func add(_ subject: Subject, erasures: UInt64, entries: Int) {
         writes.append(Write(subject: subject, erasures: erasures, stage: .gathered(entries: entries)))
         switch subject {
-        case .eviction(let room, let version): evictions[room] = version
+        case .spill(let room, let version): spills[room] = version
         case .load(let message): loads.insert(message)
         case .replay: replays += 1
         }
@@ -71,7 +71,7 @@ struct FoldWrites {
         let done = writes.prefix { if case .proposed(let index) = $0.stage { index <= applied } else { false } }
         for write in done {
             switch write.subject {
-            case .eviction(let room, let version): if evictions[room] == version { evictions[room] = nil }
+            case .spill(let room, let version): if spills[room] == version { spills[room] = nil }
             case .load(let message): loads.remove(message)
             case .replay: replays -= 1
             }

@@ -65,7 +65,7 @@ final class CommandIntake {
                 message.commands[row] = state.withoutRepeatedContent(message.commands[row])
             }
         }
-        guard !queues.isEmpty || owner.folds.writes.isEvicting || owner.withState({ $0.mayNeedLoading }) else {
+        guard !queues.isEmpty || owner.folds.writes.isSpilling || owner.withState({ $0.mayNeedLoading }) else {
             return gather(message.commands.indices, of: message)
         }
         let waiting = Waiting(message: message, deadline: context.now + CommandIntake.replayWait)
@@ -150,7 +150,7 @@ final class CommandIntake {
         switch owner.withState({ $0.need(ofChanging: target) }) {
         case .nothing: return .gather(with: nil)
         case .resident(let version):
-            return owner.folds.writes.isEvicting(version, of: target.room) ? .wait : .gather(with: nil)
+            return owner.folds.writes.isSpilling(version, of: target.room) ? .wait : .gather(with: nil)
         case .replay:
             owner.folds.prefer(target.room)
             return context.now < deadline ? .wait : .gather(with: nil)

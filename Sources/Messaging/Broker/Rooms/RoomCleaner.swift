@@ -55,7 +55,7 @@ final class RoomCleaner {
     /// Proposes to remove what has expired. `limit` and the result, the work done, are in units of the `WorkBudget`.
     private func expire(limit: Int) -> Int {
         // A room's *slot* is its index in `PartitionState.rooms`. The command names the rooms by their slots.
-        let (slots, units) = owner.state.expiredSlots(at: owner.timeOfEntry(), limit: limit)
+        let (slots, units) = owner.state.expiredRoomSlots(at: owner.timeOfEntry(), limit: limit)
         hasMoreExpired = expiresInSteps && units >= limit
         owner.gather { if expiresInSteps { $0.expire(slots: slots) } else { $0.housekeeping() } }
         owner.noteHousekeeping()

@@ -95,7 +95,7 @@ package struct ErasureCalls: Sendable {
         if operation == "search" || operation == "letters" {
             let rooms = DeadLetterRooms(node.configuration)
             let writer = node.writer
-            var goal = ErasureSearch.Goal.letters(rooms)
+            var goal = ErasureSearch.Goal.copies(rooms)
             if operation == "search", let subject {
                 goal = .messages(ErasureFilter([ErasureRecord(room: subject.room, scope: subject.scope, epochs: [])]))
             }

@@ -14,7 +14,7 @@ struct ErasureSearch: Sendable {
         case messages(ErasureFilter)
         /// All dead letters and other copies in the partition. A copy has to be erased if its original was, but the
         /// original may be in another partition. So the caller decides, since it has the erasures of all partitions.
-        case letters(DeadLetterRooms)
+        case copies(DeadLetterRooms)
     }
 
     /// A position in the room-by-room search. Each room is searched in three parts: its log, its folded messages and
@@ -82,7 +82,7 @@ struct ErasureSearch: Sendable {
         // A pass is the default, because reading room by room reads an entry again for every room that has a message in
         // it. The search for copies only samples most rooms, so it goes room by room if the samples are smaller than
         // the log.
-        if case .letters = goal, state.roomCount * ErasureSearch.sampleBytes < state.logBytes {
+        if case .copies = goal, state.roomCount * ErasureSearch.sampleBytes < state.logBytes {
             return await page(ofRoomsIn: &state, after: "")
         }
         guard let sweep = LogSweep(state, at: 0) else {
@@ -160,7 +160,7 @@ struct ErasureSearch: Sendable {
             for publication in batch where erased.covers(publication) {
                 found.offsets.append(publication.messageOffset)
             }
-        case .letters(let rooms):
+        case .copies(let rooms):
             found.letters = batch.compactMap { rooms.letter($0, in: room) }
         }
         return found
@@ -192,7 +192,7 @@ struct ErasureSearch: Sendable {
             }
             return page.publications
         }
-        if place.offset == 0, case .letters(let rooms) = goal, !rooms.mayHaveCopies(room),
+        if place.offset == 0, case .copies(let rooms) = goal, !rooms.mayHaveCopies(room),
             !state.roomsWithCopies.contains(room)
         {
             guard let oldest = await read(room, from: 1, limit: ErasureSearch.sample, in: state) else { return nil }

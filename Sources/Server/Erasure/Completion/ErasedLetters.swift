@@ -15,7 +15,7 @@ struct ErasedLetters: Sendable {
     private let others: ErasureFilter
     private let empty: PartitionState
     /// Grows with each erasure but a `mark`. 0 if nothing was ever erased.
-    let version: UInt64
+    let erasureCount: UInt64
 
     /// - Parameters:
     ///   - ledgers: one for each partition.
@@ -61,7 +61,7 @@ struct ErasedLetters: Sendable {
         self.ledgers = ledgers
         origins = ErasedOrigins(every + found)
         filter = ErasureFilter(records + found)
-        version = sum
+        erasureCount = sum
     }
 
     /// Whether some erasures have made way for newer ones.
@@ -88,7 +88,7 @@ struct ErasedLetters: Sendable {
     /// this room leaves a record that it was done for the present erasures.
     func mark(of partition: Int) -> (room: RoomName, isPresent: Bool) {
         let map = PartitionMap(partitions: ledgers.count)
-        let room = map.someRoom(in: PartitionID(UInt32(partition)), prefix: "letters-\(version)-")
+        let room = map.someRoom(in: PartitionID(UInt32(partition)), prefix: "letters-\(erasureCount)-")
         let known: [ErasureRecord] = ledgers[partition]?.remembered ?? []
         return (room, known.contains(where: { $0.room == room }))
     }

@@ -15,7 +15,7 @@ package protocol ErasureTransport: Sendable {
     var isStandalone: Bool { get }
 
     /// Finds out again who the members are.
-    func renewed() async -> Self
+    func withCurrentMembers() async -> Self
     func send(_ path: String, isPost: Bool, to node: String, timeout: Interval) async throws(ErasureFailure) -> Response
 }
 
@@ -67,7 +67,7 @@ package struct ErasureClient: Sendable {
 
     /// Asks all nodes again.
     package mutating func survey() async {
-        transport = await transport.renewed()
+        transport = await transport.withCurrentMembers()
         await askStatuses()
     }
 

@@ -80,7 +80,7 @@ package struct ErasureFinisher {
     /// Makes one attempt: searches for copies if necessary, waits for clean files, and marks the round's erasures as
     /// finished. In a primary, it does nothing if another node's finisher is responsible.
     private mutating func proceed() async throws {
-        var client = await ErasureClient(await transport.renewed())
+        var client = await ErasureClient(await transport.withCurrentMembers())
         guard let partitions = client.partitions else { throw ErasureFailure("no node answers: \(client.failures)") }
         let isStandby = client.isStandby
         let unfinished = client.reports.flatMap { report in

@@ -69,7 +69,7 @@ package struct ErasureSweep {
             let ledgers = try await client.ledgers(partitions: partitions)
             let erased = ErasedLetters(ledgers, subject: record, found: previewed)
             // `version` grows with each erasure in the ledgers, so 0 means that nothing was ever erased.
-            guard record != nil || erased.version > 0 else { return }
+            guard record != nil || erased.erasureCount > 0 else { return }
             let found = try await search("letters", "", &client) { finding in
                 finding.letters.filter { erased.covers($0) }.map { $0.offset }
             }

@@ -36,7 +36,7 @@ private struct MeshTransport: ErasureTransport {
     var isStandalone: Bool { host.relay == nil }
 
     /// There is nothing to refresh, because `names` always reads the current members.
-    func renewed() -> MeshTransport { self }
+    func withCurrentMembers() -> MeshTransport { self }
 
     func send(_ path: String, isPost: Bool, to node: String, timeout: Interval) async throws(ErasureFailure) -> Response
     {

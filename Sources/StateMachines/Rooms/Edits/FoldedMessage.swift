@@ -136,7 +136,9 @@ struct FoldedMessage: Sendable {
         if followsLevel6, !isFromBackend, message.isLocked { return .changeRefused(.locked) }
         guard expected == 0 || expected == version else { return .changeRefused(.wrongVersion, number: version) }
         var size = piece.change?.kind == .remove ? 0 : piece.payload.count
-        if piece.change?.kind == .append, followsLevel6, !piece.isJSON, let bytes = FoldedMessage.bytes(of: message) {
+        if piece.change?.kind == .append, followsLevel6, !piece.isJSON,
+            let bytes = FoldedMessage.binaryPayload(of: message)
+        {
             size += bytes.count
         } else if piece.change?.kind == .append {
             guard piece.isJSON == message.isJSON, FoldedMessage.appendable(in: message) != nil,
@@ -163,7 +165,7 @@ struct FoldedMessage: Sendable {
     /// - The empty string `""` is zero bytes, so that it can begin either a text or a binary message.
     /// - A string that was published as `b64data`, which a `ScalarMark` in the tags shows, is bytes, with its quotes.
     /// - Any other payload is bytes, even JSON such as `123`.
-    private static func bytes(of message: MessageBody) -> ArraySlice<UInt8>? {
+    private static func binaryPayload(of message: MessageBody) -> ArraySlice<UInt8>? {
         guard message.isJSON, !message.tags.starts(with: ScalarMark.emptyTags.dropLast()),
             let text = appendable(in: message)
         else { return message.payload }
@@ -201,7 +203,7 @@ struct FoldedMessage: Sendable {
         if piece.change?.kind == .append, !piece.isJSON, MessageBody.isJSON(body[...]),
             var message = try? MessageBody(decoding: body[...])
         {
-            message.payload = bytes(of: message) ?? []
+            message.payload = binaryPayload(of: message) ?? []
             message.isJSON = false
             if message.tags.elementsEqual(ScalarMark.emptyTags) { message.tags = [] }
             body = message.encoded()

@@ -24,7 +24,7 @@ extension PartitionState {
     }
 
     /// Returns the slots of rooms in which something has expired at `time`, until `limit` units of work are reached.
-    package func expiredSlots(at time: Timestamp, limit: Int) -> (slots: [Int], units: Int) {
+    package func expiredRoomSlots(at time: Timestamp, limit: Int) -> (slots: [Int], units: Int) {
         var (slots, units): ([Int], Int) = ([], 0)
         for slot in expiries.slots(upTo: time, limit: limit) where units < limit {
             slots.append(slot)

@@ -74,7 +74,7 @@ extension ConditionGroup {
     static func ratio(_ objective: String) -> Signal { .metric("slo_ratio", ["objective": [objective]]) }
 
     /// In the last minute, the gauge has grown by more than `minimum`, and by more than 5% of its current value.
-    static func growth(of gauge: String, atLeast minimum: Double) -> Signal {
+    static func growth(of gauge: String, above minimum: Double) -> Signal {
         .delta(gauge).above(minimum).above(.metric(gauge).times(0.05))
     }
 }

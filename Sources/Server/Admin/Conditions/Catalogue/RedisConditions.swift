@@ -95,7 +95,7 @@ enum RedisConditions: ConditionGroup {
             "RedisClientsGrowing",
             .info,
             "The number of Redis clients of {node} keeps growing",
-            when: growth(of: "connected_clients", atLeast: 20),
+            when: growth(of: "connected_clients", above: 20),
             for: 180,
             run: "redis-cli CLIENT LIST"
         ),
@@ -103,7 +103,7 @@ enum RedisConditions: ConditionGroup {
             "ChannelsGrowing",
             .info,
             "Pub/Sub channels on {node} keep growing faster than their clients",
-            when: growth(of: "pubsub_channels", atLeast: 100).above(.delta("connected_clients").times(10)),
+            when: growth(of: "pubsub_channels", above: 100).above(.delta("connected_clients").times(10)),
             for: 180,
             run: "redis-cli PUBSUB CHANNELS"
         ),
