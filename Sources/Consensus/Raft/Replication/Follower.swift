@@ -59,7 +59,7 @@ struct Follower: Sendable {
     }
 
     /// Takes the commit index of a heartbeat. Until its repair has started in this term, a faulty replica instead asks
-    /// the leader to start over at the end of this log (`RaftLog.repairRequest`).
+    /// the leader to forget its acknowledgements, and to resend from the end of this log (`RaftLog.repairRequest`).
     func learn(
         commit: LogIndex,
         from sender: NodeID,

@@ -62,7 +62,7 @@ final class AbsenceHold {
 
     /// Begins a hold if the node is back, ends one that has timed out, and renews the deadlines.
     ///
-    /// - Parameter pause: the time until the shard's next tick, if it is idle.
+    /// - Parameter pause: how long an idle shard plans to wait for its next tick. Zero if the shard is not idle.
     func tick(beforePausing pause: Interval) {
         beginIfBack()
         if let heldSince, context.now - heldSince > context.settings.catchUpTimeout { release() }

@@ -11,7 +11,8 @@ import Rooms
 ///
 /// A change also needs its message to be *folded*: kept with all its earlier changes applied. Older messages may not be
 /// folded yet, for example if their room has only just become editable. The owner then folds them from the room's
-/// history (`FoldReplay`) and writes the results to the log as records, and the change waits for its message's record.
+/// history (`FoldReplay`), and writes the folded messages to the log in *records*. The change waits until the record
+/// with its message has been applied.
 final class CommandIntake {
     private struct Waiting {
         let message: PublishStream
@@ -85,8 +86,11 @@ final class CommandIntake {
     }
 
     /// Calls `action` at once, and once more for each relay that has waiting commands, as soon as the last of those
-    /// commands is gathered. The owner uses this to note the last entry that can hold a command of an ended run: each
-    /// call moves that mark forward, and after the last call, it covers all commands that are waiting now.
+    /// commands is gathered. Replaces an earlier `action` that is waiting for the same command.
+    ///
+    /// When a node's process has ended, the owner removes the rows of that node's clients (`ClientRowSweep`). A command
+    /// that waits here could still set such a row, so each call of `action` schedules the removal anew, for after the
+    /// owner's newest entry.
     func afterWaitingCommands(_ action: @escaping () -> Void) {
         action()
         for row in queues.indices { queues[row][queues[row].count - 1].whenGathered = action }
@@ -132,7 +136,7 @@ final class CommandIntake {
                 guard case .gather(let loaded) = step(for: target, until: waiting.deadline) else { return false }
                 if let loaded = loaded?.fitting(beside: message.commands[end]) {
                     gather(waiting.next..<end, of: message)
-                    // `folds` manages the *folded* messages, those with their changes applied.
+                    // Put the body and the change into one entry. `folds` notes that this body is in flight.
                     owner.folds.write(.load(target), bytes: loaded.body.count + message.commands[end].count) {
                         [end] batch in
                         batch.load(loaded)

@@ -14,7 +14,7 @@ package struct DeadLetterRooms: Sendable {
     private let configured: Set<RoomName>
     /// Maps each Pusher app's `webhookRoom`, where its client events wait, to the app's `roomPrefix`.
     private let prefixes: [RoomName: [UInt8]]
-    /// All rooms that get copies under this configuration, including those for the failed rows of a PostgreSQL outbox.
+    /// All rooms that get copies under this configuration, including those in which a PostgreSQL outbox reports rows.
     let roomsWithCopies: Set<RoomName>
 
     package init(_ configuration: ClusterConfiguration) {
@@ -49,8 +49,9 @@ package struct DeadLetterRooms: Sendable {
             recognized
             ?? ErasureAnswer.Letter(offset: publication.messageOffset, timestamp: publication.timestamp, outline: "{}")
         letter.origin = origin
-        // An `event` has no offset, so it matches the later erasure of any message in its room. Drop the `event`
-        // if the origin has a source in that room, because the source is more precise.
+        // `letter.event` describes a copied Pusher client event by its room, user and time, but has no offset. Erasing
+        // an unrelated message from that room could therefore erase this copy too. If the origin has a source in that
+        // room, rely on the source instead, which is more precise.
         if let event = letter.event, origin.sources.contains(where: { $0.room == RoomName(event.room) }) {
             letter.event = nil
         }

@@ -10,7 +10,8 @@ package struct CleanFiles {
     /// The number of room partitions.
     private let partitions: Int
     private var rooms: ErasureWatch
-    /// Nil until the owners of all room partitions have reported their numbers of erasures. Stays nil if all are 0.
+    /// Nil until the owners of all room partitions have reported their numbers of erasures. Stays nil if all are 0,
+    /// because there is then nothing to purge.
     private var keys: KeyPurgeWatch?
 
     /// - Parameter since: a time on the nodes' clocks, from `ErasureClient.time`.

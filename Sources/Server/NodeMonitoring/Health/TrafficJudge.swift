@@ -43,7 +43,7 @@ package struct TrafficJudge: Sendable {
     /// Traffic is steady if it has stayed within a factor of 1.5 for this many minutes. Only steady traffic is
     /// reported when it falls, so that a short job does not count as an outage when it ends.
     private static let steadyMinutes = 3
-    /// How long samples are kept. In seconds, like all times here.
+    /// How long samples are kept. In seconds, like `patience` and all uptimes.
     private static let memory = 8 * 60
     /// A change is no longer reported after this time, because the new level then counts as the usual one.
     private static let patience = 15 * 60

@@ -22,8 +22,8 @@ package struct MessageOrigin: Equatable, Sendable {
         package static let anyRoom = Source(room: RoomName([UInt8]()), position: notStored)
 
         package let room: RoomName
-        /// The position of the original message. A copy of a later change to that message has a source for each of
-        /// the two. The epoch is 0 if it is not known.
+        /// The position of the original message. The epoch is 0 if it is not known. A copy of a change, such as an
+        /// edit, has two sources: the changed message, and the change itself.
         package let position: Position
         /// When the content was published. Nil stands for the time of the copy itself.
         var time: Timestamp?

@@ -5,10 +5,12 @@ import Primitives
 /// before an entry.
 ///
 /// An entry also gets a milestone if old messages were *moved* into it: by a `LogSweep`, which copies retained messages
-/// from the start of the log to its end, or by a takeover, which copies them from Redis mode. A message's time is
-/// the partition's clock at its entry, so a sweep recomputes that clock as it reads, and needs the value at its first
-/// entry to start from. Normally, the time of a message in that entry is this value. Moved messages keep their
-/// original, older times, so for their entry the milestone supplies the clock.
+/// from the start of the log to its end, or by a takeover, which copies them from Redis mode.
+///
+/// That milestone serves a later sweep that starts at this entry. A sweep works out each message's time from the
+/// partition's clock, which is the highest timestamp of any entry so far. The sweep does not read the entries before
+/// its start, so it normally takes the clock from the time of a message in its first entry. Moved messages keep their
+/// original, older times, so in their case the sweep takes the clock from the milestone.
 ///
 /// The log's *floor* is the oldest entry that may contain a retained message (`PartitionState.logFloor`).
 ///
