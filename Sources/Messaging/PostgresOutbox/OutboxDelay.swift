@@ -1,9 +1,12 @@
 /// Why rows of an outbox have to wait for a later read.
 enum OutboxDelay: Equatable {
-    /// The reader itself holds back a *step*, one of the requests that a row makes. Either the reader's claim on the
-    /// step's partition, which fences other readers, is still unanswered or was granted only during this batch, or
-    /// `OutboxLane.admits` limits what this batch may send to the partition. Such a delay is neither counted nor
-    /// reported.
+    /// Nothing has failed, so the delay is neither counted nor reported. The reader turns each row into *steps*,
+    /// requests such as a publish, and may send a step only after it has *claimed* the step's partition, which shuts
+    /// out other readers (see `OutboxLane`). The reader holds a step back in these cases:
+    ///
+    /// - The claim is still unanswered.
+    /// - The claim was granted after this batch of rows was read, so another reader may have published them already.
+    /// - `OutboxLane.admits` limits what this batch may send to the partition.
     case routine
     /// The database or the cluster has refused. The reason is reported to the operator.
     case error(String)

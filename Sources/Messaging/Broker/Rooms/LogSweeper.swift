@@ -86,6 +86,8 @@ final class LogSweeper {
         read(next, upTo: end)
     }
 
+    /// Reads the next entries for `proceed`. Discards them if the owner has stopped accepting writes at any time since
+    /// the read began (`writePeriod` has changed), because that has ended the sweep.
     private func read(_ next: LogSweep, upTo end: LogIndex) {
         context.read(owner.replica, from: next.index, upTo: end, maxBytes: 512 << 10) {
             [self, writePeriod = owner.writePeriod] entries in

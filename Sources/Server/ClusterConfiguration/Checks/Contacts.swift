@@ -4,7 +4,7 @@ extension ClusterConfiguration {
     /// A system outside the cluster to which nodes connect.
     package struct Contact: Hashable, Sendable {
         package let setting: String
-        /// Has no secrets.
+        /// What the setting points at, such as a URL's origin or a table's name. Contains no secrets.
         package let target: String
     }
 

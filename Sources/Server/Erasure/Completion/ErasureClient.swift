@@ -49,6 +49,7 @@ package struct ErasureClient: Sendable {
     /// The latest of the times that the nodes reported in the last `survey`.
     package var time: Timestamp { reports.compactMap { $0.status?.time }.max() ?? WallClock.now() }
 
+    /// Only the replicas of a standby report `completeUntil`.
     package var isStandby: Bool {
         reports.compactMap(\.status).flatMap(\.replicas).contains { $0.completeUntil != nil }
     }
@@ -184,6 +185,7 @@ package struct ErasureClient: Sendable {
         guard !reports.contains(where: { $0.isTooOld }) else { return nil }
         guard partitions != nil else { throw ErasureFailure("no node says what was erased: \(failures)") }
         let number = Int(partition.rawValue)
+        // An owner that has not applied any log entry has no erasures either.
         for status in reports.compactMap(\.status) {
             for row in status.replicas where row.partition == number && row.isOwner && row.applied == 0 { return nil }
         }

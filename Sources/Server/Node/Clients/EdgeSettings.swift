@@ -34,6 +34,7 @@ final class EdgeSettings: Sendable {
 
     func followReloads() { setup.live.follow { [self] running, _ in try prepare(running) } }
 
+    /// Does the work of a reload that can fail, and returns the closure that puts the new settings into effect.
     private func prepare(_ running: ClusterConfiguration) throws -> @Sendable () -> Void {
         try running.prepareHTTPClients(nil)
         try setup.audit.openRooms(for: running)

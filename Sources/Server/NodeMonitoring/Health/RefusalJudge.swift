@@ -96,6 +96,7 @@ package struct RefusalJudge {
             refused -= min(refused, recent[.refused(.apiKey)] + recent[.refused(.token)] + recent[.turnedAway(.claims)])
         }
         guard refused >= RefusalJudge.fewRefusals else { return nil }
+        // `admitted(.redis)` counts every connection, so it already includes the refused ones.
         let attempts =
             switch reason {
             case .redisCredentials, .redisLimit: max(refused, recent[.admitted(.redis)])

@@ -61,6 +61,7 @@ extension PartitionState {
 
     package func need(ofChanging target: ChangedMessage) -> ChangeNeed {
         guard let slot = roomIndex[target.room], let room = folds[slot] else { return .nothing }
+        // With a horizon of 0, no message counts as expired because of its age.
         switch room.lookUp(target.offset, horizon: 0) {
         case .missing: return .nothing
         case .unfolded: return .replay

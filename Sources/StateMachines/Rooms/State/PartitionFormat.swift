@@ -8,8 +8,9 @@ package enum PartitionFormat {
     /// From this format on, a cursor's name includes its user (`ConsumerName`), so two users who choose the same name
     /// have separate positions. Shared cursors have no user.
     static let user: UInt8 = 4
-    /// From this format on, a message keeps its id when its room starts a new epoch (`EpochLineage`), commands name
-    /// their user (`Author`), and cursors have `CursorDetails`.
+    /// From this format on, a room remembers in which epoch each message was published (`EpochLineage`). A message's
+    /// id consists of that epoch and its offset, so the id stays the same when the room starts a new epoch. Also,
+    /// commands name their user (`Author`), and cursors have `CursorDetails`.
     package static let identity: UInt8 = 5
     /// From this format on, rooms have a `StreamState`. A partition adopts it with its first `StreamCommand`.
     static let stream: UInt8 = 6
@@ -40,7 +41,8 @@ package enum PartitionFormat {
     static let origin: UInt8 = 15
     package static let newest = origin
 
-    /// The format that partitions adopt at a feature level.
+    /// The format that every partition adopts at a feature level. A partition adopts a higher format only when it needs
+    /// that format's feature.
     package static func adopted(at featureLevel: UInt16) -> UInt8 {
         switch featureLevel {
         case ...1: first

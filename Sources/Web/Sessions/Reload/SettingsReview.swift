@@ -186,6 +186,7 @@ struct SettingsReview {
         for (membership, verdict) in ending where !session.hasEnded { end(membership, of: session, verdict) }
     }
 
+    /// Adapts a subscription that stays to the new rules of its namespace. `row` is an index in `session.memberships`.
     private func update(_ row: Int, of session: ClientSession, from old: NamespaceRules) {
         session.reportIfWanted(row)
         let membership = session.memberships[row]
@@ -193,6 +194,7 @@ struct SettingsReview {
         let now = namespaces[membership.namespace].presence
         // If the reload turns presence off, the session stops getting joins and leaves. It stays a presence member
         // until it leaves the room, because Pusher's subscription counts rely on the members too.
+        // `membership.room` is negative while the subscription is still pending.
         if membership.room >= 0, before != now, before.hasMembers || now.hasMembers {
             session.presenceChanged(in: membership)
         }
@@ -217,7 +219,7 @@ struct SettingsReview {
             // no hook for server-side subscriptions, and the client cannot renew one, so this one ends.
             _ = session.dialect?.dismiss(from: membership.name)
         } else if session is PlainSession {
-            // Its protocol cannot ask for a new join.
+            // The `/ws` protocol has no message that tells a client to join a room again, so the client must reconnect.
             close(session, .forceReconnect)
         } else {
             session.dialect?.expel(from: membership.name, .insufficientState)
