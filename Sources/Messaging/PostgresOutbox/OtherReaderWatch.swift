@@ -22,8 +22,10 @@ struct OtherReaderWatch {
     func hasOtherReader(at now: Instant) -> Bool { signs >= OtherReaderWatch.signsNeeded && isRemembered(at: now) }
 
     mutating func note(_ page: OutboxPage, at now: Instant) {
-        // Rows that a deletion did not find suggest another reader, except after a migration, which changes their
-        // digests, or after a failed request, which may have deleted them already. In both cases `columns` differs.
+        // Rows that a deletion did not find suggest another reader, except in two cases, in which `columns` differs:
+        // - The schema was migrated. A deletion finds each row by its id and a digest of its content (`OutboxRowKey`),
+        //   and a migration can change that digest.
+        // - The previous request has failed, and may have deleted the rows already.
         let haveRowsVanished = exchange(&columns, with: page.columns) == page.columns && page.hasMissedRows
         guard haveRowsVanished || page.hasOtherReader, signs == 0 || now - lastSign >= OtherReaderWatch.spacing else {
             return

@@ -62,6 +62,7 @@ final class FoldKeeper {
         return context.disk != .full && (excess > 0 || owner.withState { $0.incompletelyFoldedRoom } != nil)
     }
 
+    /// Makes this room the next one to be replayed. A replay that is under way finishes first.
     func prefer(_ room: RoomName) { urgent = room.compacted() }
 
     /// The owner no longer accepts writes.
@@ -110,7 +111,7 @@ final class FoldKeeper {
 
     // MARK: Evicting
 
-    /// Returns the units of work.
+    /// Runs one round of evictions, and returns its cost in the units of the shard's `WorkBudget`.
     private func evict() -> Int {
         guard excess > 0, !writes.isSpilling else { return 0 }
         // Freeing more than the excess makes the records larger, and the rounds fewer.
@@ -150,8 +151,9 @@ final class FoldKeeper {
         }
     }
 
-    /// Calls back within the shard's budget, with nil if the log could not be read. It does not call back once the
-    /// owner has stopped writing.
+    /// Reads a page of the room's history, and passes it to `then`, or nil if the log could not be read. That call is a
+    /// job of the shard's `WorkBudget`, so it may wait for a later turn. It is skipped if the owner has stopped writing
+    /// in the meantime.
     private func read(_ room: RoomName, from: UInt64, then: @escaping ([Publication]?) -> Void) {
         let writePeriod = owner.writePeriod
         var isWanted: Bool { owner.acceptsWrites && owner.writePeriod == writePeriod }

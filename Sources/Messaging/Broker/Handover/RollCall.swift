@@ -5,10 +5,13 @@ import Primitives
 /// partition: blocked commands, subscriptions, and their own rows in keyed rooms. The owner removes that state once the
 /// roll says that the clients' run has ended.
 ///
-/// Each ownership begins with an empty roll. A run joins it when its relay has registered with the owner. It ends when
-/// its node reports another run, or has lost its link and been silent for a grace period, the *lease*. The lease is
-/// `Owner.runLease`: `keys.waiter_lease` for keys, and normally 3 s for rooms. Runs from before a restore, a recovery
-/// or a promotion never report, so they need no rule of their own.
+/// Each ownership begins with only the owner's own run on the roll. Another run joins the roll when it *reports*, that
+/// is, when its relay registers with the owner. A run ends when its node reports another run, or has lost its link and
+/// been silent for a grace period, the *lease*. The lease is `Owner.runLease`: `keys.waiter_lease` for keys, and
+/// normally 3 s for rooms.
+///
+/// After a restore, a recovery or a promotion, the partition may still have the state of earlier runs. Those runs never
+/// report, so `hasEnded` treats them like any other run that is missing from the roll, and their state is removed.
 struct RollCall {
     private struct Row {
         let node: NodeID
@@ -21,8 +24,8 @@ struct RollCall {
     private let lease: Interval
     private let begunAt: Instant
     private var rows: [Row]
-    /// True until every member that is alive has reported, or the wait has timed out. Relays are paused meanwhile,
-    /// because a message would miss the subscribers that are not registered yet.
+    /// True until every member that is alive has reported, or `liveness.suspect_ms` has passed. Relays are paused
+    /// meanwhile, because a message would miss the subscribers that are not registered yet.
     private(set) var isOpen = true
 
     init(lease: Interval, _ context: ShardContext) {

@@ -23,6 +23,7 @@ struct ReceivedMessages {
     /// Up to this offset, `offsets` is incomplete: the subscriber might have a message that is not listed there, from
     /// an earlier subscription for example.
     private var untrackedThrough: UInt64
+    /// The messages that have passed the filter, by the offsets at which they were first published.
     private var offsets: Set<UInt64> = []
 
     init(untrackedThrough: UInt64) { self.untrackedThrough = untrackedThrough }

@@ -1,6 +1,8 @@
 /// The alert conditions about disks, memory, CPU and connections.
 ///
 /// In each `Condition`, `for:` and `window:` are in seconds, and `run:` is the command that shows the cause.
+/// `events:` lists the kinds of events that may name the cause, which `vencejo status` then shows.
+///
 /// `.increase` and `.delta` cover one minute unless they have a `window:` (see `Signal`). That is why
 /// `NodeStalling` tests for 12 seconds, which is 20% of a minute. `DiskFilling` multiplies the growth in ten minutes by
 /// 24 to predict four hours. Shared signals, such as `freeDisk` and `saturated`, are defined in `ConditionGroup`.
