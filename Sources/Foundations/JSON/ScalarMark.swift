@@ -3,9 +3,9 @@
 /// a marked payload as it sends other text: as `{"type":"message","content":"123"}` instead of a bare `123` (see
 /// `Base64JSON`).
 ///
-/// The mark is whitespace, which JSON parsers skip and nodes of every version carry along. It follows the opening brace
-/// of the message's tags. In the external Redis of Redis mode, a message without tags of its own may have the mark at
-/// the end of its payload instead.
+/// The mark is whitespace, which JSON parsers skip and nodes of every version carry along. A message's tags are stored
+/// as a JSON object, and the mark is inserted just after that object's opening brace. In the external Redis of Redis
+/// mode, a message without tags of its own may have the mark at the end of its payload instead.
 package enum ScalarMark {
     package static let whitespace: [UInt8] = Array("\t \t".utf8)
     /// The tags of a marked message that has none of its own.

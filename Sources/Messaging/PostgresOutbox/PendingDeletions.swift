@@ -29,7 +29,8 @@ struct PendingDeletions {
     }
 
     /// Call it when the standby has the messages that it was asked about. Releases their rows for deletion, and begins
-    /// a round for the remaining kept rows. Returns true if any row was released.
+    /// a round for the remaining kept rows. Returns true if any row was released. Call it to begin the first round too:
+    /// no row is awaited then, so none is released.
     mutating func releaseAwaited() -> Bool {
         assert(awaited <= kept.count, "a row stays kept while the standby is asked about it")
         let released = awaited

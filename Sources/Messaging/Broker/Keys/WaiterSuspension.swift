@@ -33,9 +33,9 @@ struct WaiterSuspension {
     }
 
     /// Whether the node's commands may resume. The node must have registered with this owner (`RollCall`), and have
-    /// learned of the changes to Redis users that it has missed. The node must also have been back for the interval
-    /// `BrokerSettings.suspectAfter`, which gives it time to cancel the commands of clients that have left or have lost
-    /// their permissions. After a change of owner, that interval starts again (`rollCall.age`).
+    /// learned of the changes to Redis users that it has missed (`!isCatchingUp`). The node must also have been back
+    /// for the interval `BrokerSettings.suspectAfter`, which gives it time to cancel the commands of clients that have
+    /// left or have lost their permissions. After a change of owner, that interval starts again (`rollCall.age`).
     private func hasCaughtUp(_ node: NodeID) -> Bool {
         let moment = context.settings.suspectAfter
         guard owner.rollCall.age >= moment, owner.rollCall.present.contains(node) else { return false }

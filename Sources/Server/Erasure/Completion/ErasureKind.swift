@@ -10,7 +10,7 @@ enum ErasureKind {
     case singleMessage
     /// A caller has asked for a room's messages, or a user's.
     case roomOrUser
-    /// A search has found the messages, or has requested an erasure of nothing, which forces a rewrite of the
+    /// A search has found the messages, or has erased offset 0, which no message has, to force a rewrite of the
     /// partition's log. The rewrite removes the bytes of expired messages, which a search cannot find.
     case search
 

@@ -9,7 +9,7 @@ package struct SpillRecord: Sendable {
         /// Keeps the messages: their bodies are in a part of the log that a `LogSweep` is about to drop.
         case relocation
         /// `FoldReplay` has built the messages from the room's history. `unfolded` is the range of offsets that the
-        /// room had yet to fold. After this record, only the offsets from `end` on remain.
+        /// room had yet to fold. This record covers those below `end`, and leaves the rest to later records.
         ///
         /// - Parameter erasures: the partition's number of erasures before the replay read the history. The record is
         ///   ignored if a later erasure may concern the room.

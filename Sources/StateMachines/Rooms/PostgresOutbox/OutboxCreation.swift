@@ -8,7 +8,7 @@ package struct OutboxColumns: Equatable, Sendable {
     /// A hash of the columns' types.
     package var types: UInt64
     /// A hash of the `xmin` of the columns' rows in `pg_attribute`. It changes with each `ALTER COLUMN`, even if a
-    /// later one restores the type.
+    /// later one restores the type. A `GRANT` on one of the columns changes it too, and so looks like a migration.
     package var revision: UInt64
     /// A hash of the type and the revision of `created_at`. If it has changed, a migration may have moved the rows'
     /// times, so a row may match a published one although their times are a time zone apart.
@@ -97,17 +97,22 @@ package struct OutboxCreation: Equatable, Sendable {
         guard microseconds != earlier.microseconds, isMigration(of: earlier) else { return false }
         if columns.sequenceFile == 0 || columns.mayHaveRestartedIDs(since: earlier.columns) { return true }
         if (microseconds &- earlier.microseconds).magnitude < precision { return false }
-        // `setval` reuses IDs without a trace, so the time has to vouch for the row too. Round times can be a time zone
-        // apart by chance. If all types are the same, the migration may be a mere `GRANT`, so more digits are needed.
+        // The times are a time zone apart. The ID may still have been reused, because `setval` leaves no trace. Two
+        // different rows can have round times, such as 10:00:00 and 12:00:00, so a round time is ambiguous. If a type
+        // has changed, there certainly was a migration, and only whole seconds count as round. Otherwise a mere `GRANT`
+        // may have changed `revision`, so whole milliseconds count as round too.
         let roundUnit: UInt64 = columns.types == earlier.columns.types ? 1000 : OutboxCreation.second
         return earlier.precision >= roundUnit
     }
 
-    /// The outcome of a step whose row `isSameRow` as `earlier`, given the `first` outcome of that step. If the row's
-    /// time has moved, the match is never certain, and the outcome makes the reader keep a record of the row.
+    /// Returns the answer to a repeated step, after `isSameRow` has matched its row with `earlier`. That is normally
+    /// `first`, the answer that the step got the first time. If the row's time has moved, the match is not certain. The
+    /// answer then tells the reader to publish a record of the row, as a failed row (`.ambiguousRow`) or as a migrated
+    /// one (`.migratedRow`).
     package func outcome(repeating first: PublishOutcome, of earlier: OutboxCreation) -> PublishOutcome {
         if isAmbiguous(with: earlier) { return .ambiguousRow(first.sourcePosition) }
-        // A row with a refused step is recorded as a failed row anyway, and step 0 is the record itself.
+        // A row with a refused step is recorded as a failed row anyway. Step 0 publishes a row's record, so it needs no
+        // record of its own.
         guard microseconds != earlier.microseconds, !first.isRefusal, step > 0 else { return first }
         return .migratedRow(first.sourcePosition)
     }
