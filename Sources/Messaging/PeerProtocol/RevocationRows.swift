@@ -8,7 +8,8 @@ extension RevocationTable {
         // Nodes notice a new revocation by its later `since`, so `since` must exceed that of the user's previous
         // record. The previous `since` can be in the future, if it was raised to cover a token from an issuer whose
         // clock is ahead.
-        RevocationRecord(since: max(now, (self[user]?.since ?? 0) + 1), until: now + period.milliseconds)
+        let since = max(now, (self[user]?.since ?? 0) + 1)
+        return RevocationRecord(since: since, until: since + period.milliseconds)
     }
 }
 

@@ -35,13 +35,13 @@ import Testing
         #expect(accepted == [false, false, false, true])
     }
 
-    @Test("a user's new revocation is later than the former one, whatever the clock says")
+    @Test("a user's new revocation is later than the former one and lasts its whole period, whatever the clock says")
     func revocations() throws {
         let first = RevocationRecord(since: 500, until: 900)
         let records = try changing(ClusterRecords(), .revocation(of: [1], first), Row(name: [2], value: [1, 1]))
         let renewed = [400, 600].map { records.revocations.newRevocation(of: [1], for: .seconds(1), at: $0) }
         let times: [Timestamp] = renewed.flatMap { [$0.since, $0.until] }
-        #expect(times == [501, 1400, 600, 1600])
+        #expect(times == [501, 1501, 600, 1600])
     }
 
     @Test("revocations pass 1 MiB from feature level 6, survive encoding, and leave the users their space")
