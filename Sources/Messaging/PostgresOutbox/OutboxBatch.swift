@@ -13,8 +13,9 @@ import Rooms
 ///   held back, so are all later rows.
 /// - A row that is invalid or has a step that is refused for good has failed. It is done only once it has been reported
 ///   in `failedRoom`.
-/// - A row that is taken for an earlier one, although a migration has moved its time, could in rare cases be a new row.
-///   It has not failed, but it is reported too, in `migratedRoom`, so that its content is never lost.
+/// - After a migration, a row that is taken for an earlier one could in rare cases be a new row (see
+///   `OutboxCreation.needsRecord`). It has not failed, but it is reported too, in `migratedRoom`, so that its content
+///   is never lost.
 final class OutboxBatch {
     /// What has been decided about a row. It outlives the batch, so that a retry sends only the row's open steps.
     final class Progress {
@@ -37,8 +38,8 @@ final class OutboxBatch {
         /// A room has refused the report. Below feature level 6, the partition would answer every retry with that
         /// refusal from its receipt, so retries are sent without one.
         fileprivate var isReportRefused = false
-        /// The row was taken for an earlier one with another time.
-        fileprivate var hasMovedTime = false
+        /// The row was taken for an earlier one, but could be a new row.
+        fileprivate var isUncertainMatch = false
         /// The row may be deleted.
         fileprivate(set) var isDone = false
         private var isCounted = false
@@ -58,11 +59,11 @@ final class OutboxBatch {
             isDone = false
         }
 
-        /// The row continues the progress of an earlier one with another time.
-        func noteMovedTime() {
+        /// Called when the row takes over the progress of an earlier one, but could be a new row.
+        func noteUncertainMatch() {
             // If no step has been sent, the row is published in full, whether it is the earlier one or not.
             guard digest != nil else { return }
-            hasMovedTime = true
+            isUncertainMatch = true
             isDone = isDone && report != .open
         }
 
@@ -76,7 +77,7 @@ final class OutboxBatch {
     /// How much of a row's payload its report quotes.
     private static let excerptBytes = 16 << 10
     private static let migrationReason =
-        "taken for the row that had the same id and payload before created_at was migrated. "
+        "taken for a row that had the same id and payload before created_at or the id sequence changed. "
         + "Insert this row again only if it is a new one that has reused the id"
 
     let rows: [Row]
@@ -157,7 +158,7 @@ final class OutboxBatch {
             let hasReceipt = step.room.map(partitions.hub.stores) ?? false
             perform(step, number: index + 1, of: row) { [self] answer in
                 if case .failure(let refusal) = answer, case .migratedRow? = refusal.outcome {
-                    row.progress.hasMovedTime = true
+                    row.progress.isUncertainMatch = true
                     row.progress.isRepeat = true
                 } else if case .failure(let refusal) = answer, row.progress.failure == nil {
                     row.progress.failure = (step.room.map { "\($0): " } ?? "") + refusal.reason
@@ -203,7 +204,7 @@ final class OutboxBatch {
 
     private func conclude(_ row: Row) {
         guard row.progress.openSteps == 0 else { return }
-        let needsReport = row.progress.failure != nil || row.progress.hasMovedTime
+        let needsReport = row.progress.failure != nil || row.progress.isUncertainMatch
         row.progress.isDone = !needsReport || row.progress.report != .open
         if !row.progress.isDone { unreported.append(row) }
     }

@@ -19,7 +19,7 @@ package final class OutboxReader {
     package struct Settings: Sendable {
         package let name: String
         package let failedRoom: RoomName
-        /// Gets the rows that are skipped although a migration has moved their time. See `OutboxBatch`.
+        /// Gets the rows that are skipped as repeats after a migration, but could be new. See `OutboxBatch`.
         package let migratedRoom: RoomName
         package var pollInterval = Interval.milliseconds(300)
         package var batchSize = 1000

@@ -25,7 +25,9 @@ struct RowsInProgress {
             if isMigrated ? !isAmbiguous(row) : known.key == row.key && !known.progress.isDone {
                 progress = known.progress
                 if isMigrated, progress.isDone { progress.isRepeat = true }
-                if isMigrated, known.creation?.microseconds != row.creation?.microseconds { progress.noteMovedTime() }
+                if let earlier = known.creation, row.creation?.needsRecord(after: earlier) == true {
+                    progress.noteUncertainMatch()
+                }
             }
         }
         entries[row.key.id] = Entry(key: row.key, creation: row.creation, progress: progress)

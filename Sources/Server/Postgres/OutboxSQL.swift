@@ -116,15 +116,22 @@ package struct OutboxSQL: Sendable {
         """
     }
 
-    /// Whether the row `t` was written after the catalog's rows of its table and of `created_at`. A migration that
-    /// moves times rewrites all rows before it updates one of those. Within a transaction, `cmin` tells the order,
-    /// unless a failed deletion has overwritten it.
+    /// Whether the row `t` was inserted after its table was last altered. A migration that moves times first rewrites
+    /// all rows, and then updates the catalog, so such a row is one that is newer than the catalog's rows. Within a
+    /// transaction, `cmin` tells the order, unless a failed deletion has overwritten it.
+    ///
+    /// A savepoint has a higher transaction ID than its transaction. If the rewrite is in a savepoint, a later `GRANT`
+    /// of the same transaction therefore makes the row in `pg_class` look older. The TOAST table's row in `pg_depend`
+    /// is immune to that, because only a rewrite writes it.
     private static let hasOriginalTime = """
         NOT EXISTS (
             SELECT FROM (
                 SELECT c.xmin AS xid, c.cmin AS command FROM pg_class AS c WHERE c.oid = t.tableoid
                 UNION ALL
                 SELECT a.xmin, a.cmin FROM pg_attribute AS a WHERE attrelid = t.tableoid AND attname = 'created_at'
+                UNION ALL
+                SELECT d.xmin, d.cmin FROM pg_depend AS d WHERE classid = 'pg_class'::regclass
+                    AND objid = (SELECT reltoastrelid FROM pg_class WHERE oid = t.tableoid)
             ) AS altered
             WHERE age(xid) < age(t.xmin)
                 OR xid = t.xmin AND (NOT t.xmax = 0 OR command::text::bigint >= t.cmin::text::bigint))
@@ -306,28 +313,37 @@ package struct OutboxSQL: Sendable {
             """
     }
 
+    /// An array with the OID of the table. For a view, it also has the OIDs of the tables behind the view.
+    private var relations: String {
+        let relation = "\(OutboxSQL.literal(table))::regclass"
+        return """
+            \(relation)::oid || ARRAY(
+                SELECT refobjid FROM pg_depend
+                WHERE classid = 'pg_rewrite'::regclass AND refclassid = 'pg_class'::regclass
+                    AND objid = (SELECT oid FROM pg_rewrite WHERE ev_class = \(relation) AND rulename = '_RETURN'))
+            """
+    }
+
     /// Describes the sequence that belongs to the table, or to a table behind the view: its options, its data file, and
     /// whether `TRUNCATE … RESTART IDENTITY` has made that file.
     ///
     /// That command gives new files to the sequence and to the table's TOAST table, in one transaction. An
     /// `ALTER TABLE` that rewrites the table creates another TOAST table instead, whose file is named after its OID.
+    /// `CLUSTER` with `ALTER SEQUENCE` gives new files to both too, but also updates the row in `pg_sequence`.
     private var sequence: String {
-        let relation = "\(OutboxSQL.literal(table))::regclass"
-        return """
-            SELECT min((
-                SELECT ROW(seqtypid, seqstart, seqincrement, seqmax, seqmin, seqcache, seqcycle)
-                    || ':'::text || pg_relation_filenode(seqrelid) || ':'::text || EXISTS (
-                        SELECT FROM pg_class AS toast
-                        WHERE toast.oid = (SELECT reltoastrelid FROM pg_class WHERE oid = owned.refobjid)
-                            AND toast.relfilenode <> toast.oid
-                            AND toast.xmin = (SELECT xmin FROM pg_class WHERE oid = seqrelid))
-                FROM pg_sequence WHERE seqrelid = owned.objid))
-            FROM pg_depend AS owned
-            WHERE classid = 'pg_class'::regclass AND refclassid = 'pg_class'::regclass
-                AND refobjid = ANY (\(relation)::oid || ARRAY(
-                    SELECT refobjid FROM pg_depend WHERE classid = 'pg_rewrite'::regclass
-                        AND objid = (SELECT oid FROM pg_rewrite WHERE ev_class = \(relation) AND rulename = '_RETURN')))
-            """
+        """
+        SELECT min((
+            SELECT ROW(seqtypid, seqstart, seqincrement, seqmax, seqmin, seqcache, seqcycle)
+                || ':'::text || pg_relation_filenode(seqrelid) || ':'::text || EXISTS (
+                    SELECT FROM pg_class AS toast
+                    WHERE toast.oid = (SELECT reltoastrelid FROM pg_class WHERE oid = owned.refobjid)
+                        AND toast.relfilenode <> toast.oid AND NOT toast.xmin = pg_sequence.xmin
+                        AND toast.xmin = (SELECT xmin FROM pg_class WHERE oid = seqrelid))
+            FROM pg_sequence WHERE seqrelid = owned.objid))
+        FROM pg_depend AS owned
+        WHERE classid = 'pg_class'::regclass AND refclassid = 'pg_class'::regclass
+            AND refobjid = ANY (\(relations))
+        """
     }
 
     /// Whether the server is in recovery, the table has another reader and the payload is jsonb, and then the parts of
@@ -336,7 +352,8 @@ package struct OutboxSQL: Sendable {
         """
         SELECT pg_is_in_recovery(), \(hasOtherReader), bool_or(attname = 'payload' AND atttypid = 'jsonb'::regtype),
             coalesce((\(sequence)), ''),
-            min(attrelid::bigint), string_agg(atttypid || ':' || atttypmod, ',' ORDER BY attname),
+            (SELECT min(relation::bigint) FROM unnest(\(relations)) AS relation),
+            string_agg(atttypid || ':' || atttypmod, ',' ORDER BY attname),
             string_agg(xmin::text, ',' ORDER BY attname)
         FROM pg_attribute WHERE attrelid = \(OutboxSQL.literal(table))::regclass
             AND attname IN ('created_at', 'method', 'payload');

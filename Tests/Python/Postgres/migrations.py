@@ -2,10 +2,12 @@
 
 import json
 import re
+import time
 
 from harness.region import until
 from shop import FAILED, MIGRATED, Shop, Writers, messages, metric, same
 
+PRECISE = "2026-01-01 10:00:00.123456"
 MIGRATIONS = [
     "SET TIME ZONE 'Asia/Kathmandu'; ALTER TABLE vencejo_outbox ALTER created_at TYPE timestamp",
     "SET TIME ZONE 'America/St_Johns'; ALTER TABLE vencejo_outbox ALTER created_at TYPE timestamptz",
@@ -151,6 +153,7 @@ def rewritten_sequence(shop: Shop) -> None:
     sequence = "ALTER SEQUENCE vencejo_outbox_id_seq CACHE 1"
     shift = "ALTER TABLE vencejo_outbox ALTER created_at TYPE timestamptz USING created_at + interval '2 hours'"
     histories = [[logged, shift], [shift, logged], [f"{shift}; {sequence}"], [shift, MIGRATIONS[3], sequence]]
+    histories.append([shift, f"CLUSTER vencejo_outbox USING vencejo_outbox_pkey; {sequence}"])
     shop.open()
     for number, statements in enumerate(histories):
         allow_deletes = shop.refuse_deletes()
@@ -174,7 +177,7 @@ def reused_id_after_setval(shop: Shop) -> None:
     shop.open()
     for number, column in enumerate(("timestamp", "timestamptz"), start=1):
         shop.refuse_deletes()
-        shop.sql(insert % (number, "2026-01-01 10:00:00.123456"))
+        shop.sql(insert % (number, PRECISE))
         shop.await_messages("orders", list(range(1, number + 1)))
         changes_reader = number == 2
         if changes_reader:
@@ -193,6 +196,51 @@ def reused_id_after_setval(shop: Shop) -> None:
     same([bool(record) for record in messages(shop, MIGRATED)], [False, True])
     shop.run("vencejo", "erase", "--room", "orders", "--offset", "2")
     same([bool(record) for record in messages(shop, MIGRATED)], [False, False])
+
+
+def migration_in_a_savepoint(shop: Shop) -> None:
+    """The rewritten row has a higher transaction ID than the GRANT, although it is older."""
+    shop.open()
+    shop.refuse_deletes()
+    shop.commit("orders", 1)
+    shop.await_messages("orders", [1])
+    shop.kill()
+    shop.sql("DROP TRIGGER refuse ON vencejo_outbox")
+    grant = "GRANT SELECT, SELECT (created_at) ON vencejo_outbox TO PUBLIC"
+    shop.sql(f"BEGIN; SAVEPOINT step; {MIGRATIONS[0]}; RELEASE step; {grant}; COMMIT")
+    shop.start()
+    shop.await_empty()
+    same((messages(shop, "orders"), messages(shop, FAILED), len(messages(shop, MIGRATED))), ([1], [], 1))
+
+
+def shifted_time_behind_a_view(shop: Shop) -> None:
+    """The view has to be created again, but ends up with the types that it had."""
+    create_view = "CREATE VIEW waiting AS SELECT * FROM vencejo_outbox; GRANT SELECT, DELETE ON waiting TO vencejo"
+    shop.create_table()
+    shop.sql(create_view)
+    shop.add_outbox(table="waiting", name="vencejo_outbox")
+    shop.start()
+    allow_deletes = shop.refuse_deletes()
+    shop.sql("""INSERT INTO vencejo_outbox VALUES (9, 'publish', '{"channel":"orders","data":1}', 0, '%s')""" % PRECISE)
+    shop.await_messages("orders", [1])
+    shop.sql(f"DROP VIEW waiting; {MIGRATIONS[0]}; {MIGRATIONS[1]}; {create_view}")
+    allow_deletes()
+    shop.await_empty()
+    same((messages(shop, "orders"), messages(shop, FAILED), len(messages(shop, MIGRATED))), ([1], [], 1))
+
+
+def restarted_identity_within_a_second(shop: Shop) -> None:
+    """Each row has exactly the bytes of the one before."""
+    row = """(DEFAULT, 'publish', '{"channel":"orders","data":1}', 0, '2026-01-01')"""
+    shop.open()
+    shop.warm_up()
+    for _ in range(5):
+        shop.sql(f"TRUNCATE vencejo_outbox RESTART IDENTITY; INSERT INTO vencejo_outbox VALUES {row}")
+        shop.await_empty()
+        time.sleep(0.2)
+    # A row is recorded instead if the reader has not seen the empty table before it.
+    assert len(messages(shop, "orders")) > 1
+    assert len(messages(shop, "orders")) == 5 or messages(shop, MIGRATED)
 
 
 def advised_migration(shop: Shop) -> None:
@@ -300,6 +348,9 @@ DRILLS = [
     shifted_whole_seconds,
     rewritten_sequence,
     reused_id_after_setval,
+    migration_in_a_savepoint,
+    shifted_time_behind_a_view,
+    restarted_identity_within_a_second,
     advised_migration,
     failed_rows_in_a_migration,
     view,

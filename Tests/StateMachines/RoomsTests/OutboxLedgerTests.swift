@@ -177,6 +177,29 @@ extension Partition {
         #expect(after.isAmbiguous(with: before) == (time == 0), "ALTER SEQUENCE explains the new file")
     }
 
+    /// Each case is whether the reader has seen the table empty, and whether the catalog shows a TRUNCATE.
+    @Test(arguments: [false, true], [false, true])
+    func `after a restart of the IDs, a row with the same bytes is published or recorded`(
+        isNew: Bool,
+        isTruncated: Bool
+    ) throws {
+        var partition = try Partition(tail: 0)
+        try partition.claim(1)
+        var creation = OutboxCreation(microseconds: 0, columns: OutboxColumns(table: 1, types: 1, revision: 1))
+        creation.step = 1
+        _ = try partition.step(1, row: 1, batch: 1, creation: creation)
+        creation.isNew = isNew
+        creation.columns.sequenceFile = 1
+        creation.columns.isSequenceFromTruncate = isTruncated
+        let outcomes = try [2, 3].map { try partition.step(1, row: 1, batch: $0, creation: creation) }
+        let first = Position(epoch: partition.head("a").epoch, offset: 1)
+        let second = Position(epoch: first.epoch, offset: 2)
+        let expected: [PublishOutcome] =
+            isNew && isTruncated
+            ? [.appended(second), .duplicate(second)] : [.migratedRow(first), .migratedRow(first)]
+        #expect(outcomes == expected)
+    }
+
     @Test func `a refusal and a report are repeated as they were, although the row's time has moved`() {
         var before = OutboxCreation(microseconds: 1, columns: OutboxColumns(table: 1, types: 1, revision: 1))
         before.columns.sequenceFile = 1

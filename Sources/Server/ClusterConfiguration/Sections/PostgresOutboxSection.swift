@@ -29,7 +29,7 @@ package struct PostgresOutboxSection: Sendable, Equatable {
         String(decoding: table.utf8.split(separator: UInt8(ascii: ".")).last ?? table.utf8[...], as: UTF8.self)
     }
 
-    /// The room for rows that are skipped as repeats although a migration has moved their `created_at`.
+    /// The room for rows that are skipped as repeats after a migration, but could be new rows with reused ids.
     package var migratedRoom: String { "$outbox-migrated:" + name }
 
     var withDefaults: PostgresOutboxSection {

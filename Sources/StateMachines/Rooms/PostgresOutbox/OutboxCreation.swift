@@ -3,7 +3,7 @@ import Primitives
 /// The version of a PostgreSQL outbox table's columns `created_at`, `method` and `payload`. The numbers are only ever
 /// compared for equality, to detect a *migration*: a change of the table's schema.
 package struct OutboxColumns: Equatable, Sendable {
-    /// Identifies the table by its OID. A dump and restore gives the table a new OID.
+    /// The OID of the table, or of the table behind the view. A dump and restore gives the table a new OID.
     package var table: UInt64
     /// A hash of the columns' types.
     package var types: UInt64
@@ -105,15 +105,18 @@ package struct OutboxCreation: Equatable, Sendable {
         return earlier.precision >= roundUnit
     }
 
-    /// Returns the answer to a repeated step, after `isSameRow` has matched its row with `earlier`. That is normally
-    /// `first`, the answer that the step got the first time. If the row's time has moved, the match is not certain. The
-    /// answer then tells the reader to publish a record of the row, as a failed row (`.ambiguousRow`) or as a migrated
-    /// one (`.migratedRow`).
+    /// Whether a row that matches `earlier` could still be a new one, because its time has moved or its ID may have
+    /// been reused. The reader keeps a record of such a row when it skips it.
+    package func needsRecord(after earlier: OutboxCreation) -> Bool {
+        microseconds != earlier.microseconds || columns.sequenceFile != earlier.columns.sequenceFile
+    }
+
+    /// Returns the answer to a repeated step, whose row matches `earlier`. That is `first`, the answer that the step
+    /// got the first time, unless the row `needsRecord`.
     package func outcome(repeating first: PublishOutcome, of earlier: OutboxCreation) -> PublishOutcome {
-        if isAmbiguous(with: earlier) { return .ambiguousRow(first.sourcePosition) }
         // A row with a refused step is recorded as a failed row anyway. Step 0 publishes a row's record, so it needs no
         // record of its own.
-        guard microseconds != earlier.microseconds, !first.isRefusal, step > 0 else { return first }
+        guard needsRecord(after: earlier), !first.isRefusal, step > 0 else { return first }
         return .migratedRow(first.sourcePosition)
     }
 

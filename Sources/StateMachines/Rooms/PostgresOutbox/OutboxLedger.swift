@@ -45,8 +45,19 @@ struct OutboxLedger: Sendable {
             guard let creation else { return receipts[receipt] }
             let earlier = creations[Step(row: receipt.id, number: creation.step)]
             var outcome = receipts[receipt]
-            if outcome == nil, let earlier, creation.isSameRow(as: earlier.creation) {
-                outcome = creation.outcome(repeating: earlier.outcome, of: earlier.creation)
+            if let earlier {
+                // With times in whole seconds, a new row can even have the earlier row's bytes, and so its receipt.
+                if creation.isNew, creation.columns.wasTruncated(since: earlier.creation.columns) { return nil }
+                if let first = outcome {
+                    // A reader may have failed before it wrote the record.
+                    let wasMigrated = earlier.outcome == .migratedRow(first.sourcePosition)
+                    outcome = wasMigrated ? earlier.outcome : creation.outcome(repeating: first, of: earlier.creation)
+                } else if creation.isSameRow(as: earlier.creation) {
+                    outcome =
+                        creation.isAmbiguous(with: earlier.creation)
+                        ? .ambiguousRow(earlier.outcome.sourcePosition)
+                        : creation.outcome(repeating: earlier.outcome, of: earlier.creation)
+                }
             }
             // A reader that sends the creation tries again after these refusals.
             if case .appended? = outcome { return outcome }

@@ -34,6 +34,11 @@ extension RealProcesses {
                 "unlogged_partition"
             )
             try await run("rewritten_sequence", "reused_id_after_setval", "advised_migration")
+            try await run(
+                "migration_in_a_savepoint",
+                "shifted_time_behind_a_view",
+                "restarted_identity_within_a_second"
+            )
         }
 
         @Test func `erasure reaches the records of failed rows`() async throws {
