@@ -21,7 +21,7 @@ struct RowsInProgress {
     mutating func progress(of row: OutboxRow) -> OutboxBatch.Progress {
         var progress = OutboxBatch.Progress()
         if let known = entries[row.key.id] {
-            let isMigrated = known.creation.flatMap { row.creation?.isMigration(of: $0) } ?? false
+            let isMigrated = known.creation.flatMap { row.creation?.mayBeMigration(of: $0) } ?? false
             if isMigrated ? !isAmbiguous(row) : known.key == row.key && !known.progress.isDone {
                 progress = known.progress
                 if isMigrated, progress.isDone { progress.isRepeat = true }

@@ -92,7 +92,7 @@ final class NodeSetup: NodeStart {
 
     func quotas(under running: ClusterConfiguration) -> ClusterQuotas { ClusterQuotas(running, after: quotas) }
 
-    var mayFound: Bool { isFoundingGranted.load(ordering: .acquiring) }
+    var mayFoundCluster: Bool { isFoundingGranted.load(ordering: .acquiring) }
 
     func grantFounding() { isFoundingGranted.store(true, ordering: .releasing) }
 

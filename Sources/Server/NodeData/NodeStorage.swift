@@ -149,7 +149,7 @@ package struct NodeStorage: Sendable {
         {
             throw NodeError.otherCluster(path, cluster: "\(cluster)", wanted: "\(wanted)")
         }
-        if setup.mayFound, members == nil, recovery.replicas.contains(where: { $0.1.lastIndex > 0 }) {
+        if setup.mayFoundCluster, members == nil, recovery.replicas.contains(where: { $0.1.lastIndex > 0 }) {
             throw NodeError.refused("it cannot found a cluster, because it has data from another one", directory: path)
         }
         if let members { try NodeStorage.checkMode(setup, members, formation, path) }

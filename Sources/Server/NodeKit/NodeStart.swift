@@ -12,7 +12,7 @@ package protocol NodeStart: Sendable {
     /// Gossip addresses of the cluster that the node is to join. Empty if it does not join one.
     var join: [String] { get }
     /// True once `vencejo bootstrap` has asked this node to found a cluster, and the node has agreed.
-    var mayFound: Bool { get }
+    var mayFoundCluster: Bool { get }
     /// The node only serves a backup for inspection, so it does not publish scheduled messages.
     var isBackupViewer: Bool { get }
     /// When the node began to start, on the monotonic clock.
@@ -24,7 +24,7 @@ package protocol NodeStart: Sendable {
 
 extension NodeStart {
     /// Whether the node joins a cluster, instead of founding one, if its data directory is empty.
-    package var joinsIfEmpty: Bool { !mayFound && (!join.isEmpty || configuration.discoveryName != nil) }
+    package var joinsIfEmpty: Bool { !mayFoundCluster && (!join.isEmpty || configuration.discoveryName != nil) }
 
     /// The logs whose entries may be acknowledged before they are synced. After a power cut, these logs are *in doubt*:
     /// they may lack acknowledged entries.

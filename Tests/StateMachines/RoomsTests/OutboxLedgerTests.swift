@@ -132,7 +132,7 @@ extension Partition {
             after.columns.createdAtVersion = altersTime ? 1 : 0
             after.microseconds += shift
             after.fingerprint = fingerprint
-            return after.isMigration(of: before)
+            return after.mayBeMigration(of: before)
         }
         #expect(isSameRow(altersTime: false, shift: 0, fingerprint: 0))
         #expect(!isSameRow(altersTime: false, shift: 0, fingerprint: 7))
@@ -167,13 +167,13 @@ extension Partition {
         after.columns.types = 2
         after.columns.createdAtVersion = 1
         after.columns.isSequenceFromTruncate = true
-        #expect(after.isMigration(of: before), "the TRUNCATE came before the earlier row")
+        #expect(after.mayBeMigration(of: before), "the TRUNCATE came before the earlier row")
         after.columns.sequenceFile = 2
-        #expect(!after.isMigration(of: before))
+        #expect(!after.mayBeMigration(of: before))
         after.columns.isSequenceFromTruncate = false
         #expect(after.isAmbiguous(with: before), "SET LOGGED gives the sequence a new file too")
         after.columns.sequenceOptions = 1
-        #expect(after.isMigration(of: before))
+        #expect(after.mayBeMigration(of: before))
         #expect(after.isAmbiguous(with: before) == (time == 0), "ALTER SEQUENCE explains the new file")
     }
 

@@ -63,7 +63,7 @@ final class FoldKeeper {
     }
 
     /// Makes this room the next one to be replayed. A replay that is under way finishes first.
-    func prefer(_ room: RoomName) { urgent = room.compacted() }
+    func replayNext(_ room: RoomName) { urgent = room.compacted() }
 
     /// The owner no longer accepts writes.
     func stop() {

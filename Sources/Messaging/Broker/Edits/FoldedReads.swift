@@ -59,7 +59,7 @@ final class FoldedReads {
         let waiting = Waiting(request: request, node: node, deadline: context.now + settings.resendAfter)
         let isFull = awaitingReplay.count + awaitingLog.count >= settings.pendingFetches
         guard !isIncomplete(room) else {
-            owner.folds.prefer(room)
+            owner.folds.replayNext(room)
             return isFull ? context.send(request.reply(.busy), to: node) : awaitingReplay.append(waiting)
         }
         let (order, limit) = (request.foldOrder ?? .offsets, min(Int(request.limit), settings.historyLimit))
@@ -83,7 +83,7 @@ final class FoldedReads {
         for waiting in exchange(&awaitingReplay, with: []) where context.now < waiting.deadline {
             if isIncomplete(waiting.request.room) { awaitingReplay.append(waiting) } else { restart(waiting) }
         }
-        if let first = awaitingReplay.first { owner.folds.prefer(first.request.room) }
+        if let first = awaitingReplay.first { owner.folds.replayNext(first.request.room) }
     }
 
     private func restart(_ waiting: Waiting) {

@@ -37,9 +37,10 @@ struct WaiterSuspension {
     /// for the interval `BrokerSettings.suspectAfter`, which gives it time to cancel the commands of clients that have
     /// left or have lost their permissions. After a change of owner, that interval starts again (`rollCall.age`).
     private func hasCaughtUp(_ node: NodeID) -> Bool {
-        let moment = context.settings.suspectAfter
-        guard owner.rollCall.age >= moment, owner.rollCall.present.contains(node) else { return false }
+        let settlingTime = context.settings.suspectAfter
+        guard owner.rollCall.age >= settlingTime, owner.rollCall.present.contains(node) else { return false }
         guard let peer = context.peers[node] else { return true }
-        return !peer.isSuspected && !peer.isCatchingUp && context.now - max(peer.upSince, peer.recoveredAt) >= moment
+        return !peer.isSuspected && !peer.isCatchingUp
+            && context.now - max(peer.upSince, peer.recoveredAt) >= settlingTime
     }
 }

@@ -156,7 +156,7 @@ final class CommandIntake {
         case .resident(let version):
             return owner.folds.writes.isSpilling(version, of: target.room) ? .wait : .gather(with: nil)
         case .replay:
-            owner.folds.prefer(target.room)
+            owner.folds.replayNext(target.room)
             return context.now < deadline ? .wait : .gather(with: nil)
         case .body(let place, let version):
             // An earlier change in flight already carries the body. If it succeeds, the message is back in memory.

@@ -13,7 +13,7 @@ package struct DeadLetterRooms: Sendable {
     /// The dead-letter rooms of the configured namespaces and webhooks.
     private let configured: Set<RoomName>
     /// Maps each Pusher app's `webhookRoom`, where its client events wait, to the app's `roomPrefix`.
-    private let prefixes: [RoomName: [UInt8]]
+    private let pusherRoomPrefixes: [RoomName: [UInt8]]
     /// All rooms that get copies under this configuration, including those in which a PostgreSQL outbox reports rows.
     let roomsWithCopies: Set<RoomName>
 
@@ -28,7 +28,7 @@ package struct DeadLetterRooms: Sendable {
             if !app.webhookURL.isEmpty { all.insert(RoomName(app.webhookRoom)) }
         }
         all.formUnion(configuration.postgresOutboxes.flatMap { [RoomName($0.failedRoom), RoomName($0.migratedRoom)] })
-        prefixes = found
+        pusherRoomPrefixes = found
         roomsWithCopies = all
     }
 
@@ -37,7 +37,7 @@ package struct DeadLetterRooms: Sendable {
         configured.contains(room) || room.bytes.starts(with: DeadLetterRooms.webhookPrefix.utf8)
     }
 
-    func mayHaveCopies(_ room: RoomName) -> Bool { contains(room) || prefixes[room] != nil }
+    func mayHaveCopies(_ room: RoomName) -> Bool { contains(room) || pusherRoomPrefixes[room] != nil }
 
     /// Describes the copy of a message that the publication holds. Nil if it holds none.
     func letter(_ publication: Publication, in room: RoomName) -> ErasureAnswer.Letter? {
@@ -62,7 +62,7 @@ package struct DeadLetterRooms: Sendable {
         guard let body = try? MessageBody(decoding: publication.body),
             let members = try? JSONMembers(Array(body.payload))
         else { return nil }
-        if let prefix = prefixes[room] {
+        if let prefix = pusherRoomPrefixes[room] {
             let sender = body.sender.map { Array($0.user) }
             let time = publication.timestamp
             guard let event = ErasureAnswer.ClientEvent(members, from: sender, prefix: prefix, at: time) else {
@@ -71,7 +71,7 @@ package struct DeadLetterRooms: Sendable {
             return ErasureAnswer.Letter(offset: publication.offset, timestamp: time, outline: "{}", event: event)
         }
         guard var letter = ErasureAnswer.Letter(publication, isInLetterRoom: contains(room)) else { return nil }
-        if let origin = members.text("channel"), let prefix = prefixes[RoomName(origin)],
+        if let origin = members.text("channel"), let prefix = pusherRoomPrefixes[RoomName(origin)],
             let data = members.object("data")
         {
             // The row key of a webhook's dead letter begins with the time of its message.

@@ -73,12 +73,12 @@ package struct OutboxCreation: Equatable, Sendable {
     /// Whether `self` and `earlier` describe the same row, although the row's bytes differ.
     func isSameRow(as earlier: OutboxCreation) -> Bool {
         guard !isNew else { return false }
-        return fingerprint == earlier.fingerprint && microseconds == earlier.microseconds || isMigration(of: earlier)
+        return fingerprint == earlier.fingerprint && microseconds == earlier.microseconds || mayBeMigration(of: earlier)
     }
 
     /// Whether a change of the columns may have turned `earlier` into `self`. A migration can move `created_at` to
     /// another zone, and round or truncate it.
-    package func isMigration(of earlier: OutboxCreation) -> Bool {
+    package func mayBeMigration(of earlier: OutboxCreation) -> Bool {
         let old = earlier.columns
         let new = columns
         guard old.types != new.types || old.table == new.table && old.revision != new.revision else { return false }
@@ -94,7 +94,7 @@ package struct OutboxCreation: Equatable, Sendable {
     /// Whether `self` may be a migration of `earlier`, but may equally be a new row with the same ID and payload. Such
     /// a row is neither published nor skipped, but reported as failed, so that a person can decide.
     package func isAmbiguous(with earlier: OutboxCreation) -> Bool {
-        guard microseconds != earlier.microseconds, isMigration(of: earlier) else { return false }
+        guard microseconds != earlier.microseconds, mayBeMigration(of: earlier) else { return false }
         if columns.sequenceFile == 0 || columns.mayHaveRestartedIDs(since: earlier.columns) { return true }
         if (microseconds &- earlier.microseconds).magnitude < precision { return false }
         // The times are a time zone apart. The ID may still have been reused, because `setval` leaves no trace. Two

@@ -60,8 +60,8 @@ final class FollowTarget {
         let found = try readLibraries()
         // Libraries may be missing only if a restart has also lost the batches that were sent after them. A restart
         // never adds a library, so an unknown one means that somebody else has written.
-        let hasLibraries = record.map { $0.number >= firstBatchAfterLibraries } ?? false
-        guard hasLibraries ? found == libraries ?? found : found.isSubset(of: libraries ?? found) else {
+        let mustHaveLibraries = record.map { $0.number >= firstBatchAfterLibraries } ?? false
+        guard mustHaveLibraries ? found == libraries ?? found : found.isSubset(of: libraries ?? found) else {
             throw conflict
         }
         libraries = libraries.map { _ in found }
