@@ -144,6 +144,7 @@ struct OutboxLane {
         assert(isProbing && !isCopied, "only the answer to a probe ends a wait")
         isProbing = false
         guard case .success(.copied(let applied, let copied)?) = answer else { return }
+        // Later answers never raise the awaited index, or the standby of a busy partition might never reach it.
         let index = if case .awaiting(let known) = standby { min(known, applied) } else { applied }
         standby = copied >= index ? .copied : .awaiting(index)
     }

@@ -98,8 +98,9 @@ package struct GuardedWrites {
 
     /// Returns the source of the Lua script.
     ///
-    /// - Parameter commands: the names of the target's commands that write. The `FUNCTION` commands are left out,
-    ///   because a script cannot call them.
+    /// - Parameter commands: the names of the target's commands that write. The `FUNCTION` commands are left out of the
+    ///   sum. A script cannot call them, so the export sends them directly, and would take its own calls for a conflict
+    ///   if they counted.
     package static func script(writing commands: [String]) -> [UInt8] {
         let names = commands.filter { name in
             !name.hasPrefix("function") && name.utf8.allSatisfy { $0 > 32 && $0 != UInt8(ascii: "]") }

@@ -69,6 +69,8 @@ package struct ErasureFinisher {
     }
 
     /// Whether `row`, one replica's progress, comes from a partition's owner that has erasures left to finish.
+    /// A partition numbers its erasures, and `applied` is the number of the newest one that the replica has applied.
+    ///
     /// `completeUntil` serves only to tell the regions apart: it is nil in a primary, where the ledger's `finished`
     /// counts, and set in a standby, where `cleaned` counts. Below feature level 6, `finished` is nil, and the finisher
     /// does nothing.
@@ -117,7 +119,7 @@ package struct ErasureFinisher {
             marks[partition] = ledger?.newest
         }
         var sweep = ErasureSweep(partitions: partitions)
-        // Nil means that there is no new erasure: the sweep erases only the copies for those in the ledgers.
+        // The finisher requests no erasure of its own, hence nil. The sweep finds all erasures in the ledgers.
         if !isStandby { try await sweep.eraseCopies(with: nil, &client) }
         // With `&searched`, the call does not finish the erasures. It only notes in the ledger that their copies are
         // erased, which allows the ledger to drop their records when it is full.

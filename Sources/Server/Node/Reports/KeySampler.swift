@@ -51,8 +51,9 @@ final class KeySampler: Sendable {
         current.withLock { $0 = KeySample(condition: condition.name, text: text, time: now) }
     }
 
-    /// Returns a text that names the longest lists, and the median TTL under each of the most common key prefixes. Keys
-    /// other than lists appear only by their prefix, because their names may hold secrets.
+    /// Returns a text that names the longest lists with at least 100 elements, and the median TTL under each of the
+    /// most common key prefixes. Keys other than lists appear only by their prefix, because their names may hold
+    /// secrets.
     ///
     /// - Parameter timesToLive: the replies to `PTTL`, in milliseconds.
     static func describe(lengths: [(key: [UInt8], value: Int64)], timesToLive: [(key: [UInt8], value: Int64)]) -> String

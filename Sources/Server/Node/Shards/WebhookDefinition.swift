@@ -12,7 +12,7 @@ struct WebhookDefinition: Equatable, Sendable {
     let room: RoomName?
     /// The keys that sign requests: those of the current secret, then those of the previous one.
     private let keys: [[UInt8]]
-    /// True if the secret lacks the prefix `whsec_`, and has enough base64 characters to make a second key. Requests
+    /// True if the secret lacks the prefix `whsec_`, and its base64 characters decode to at least 8 bytes. Requests
     /// then carry two signatures: one keyed with the secret as written, and one with the secret decoded as base64, as
     /// Standard Webhooks libraries do. A receiver that compares the whole header with its own signature refuses such a
     /// request, so `Webhook` then tries again with only the first signature.
@@ -37,6 +37,7 @@ struct WebhookDefinition: Equatable, Sendable {
         }.filter { !$0.keys.isEmpty || $0.pusher != nil }
     }
 
+    /// The other properties follow from these three, and from settings that need a restart, such as `lifecycle.room`.
     static func == (one: WebhookDefinition, other: WebhookDefinition) -> Bool {
         one.hook == other.hook && one.keys == other.keys && one.app == other.app
     }
