@@ -34,8 +34,9 @@ struct RowsInProgress {
         return progress
     }
 
-    /// Whether the row may or may not be one that this reader knows. All its steps are then sent, and the partitions,
-    /// which know whether the earlier row was published, decide.
+    /// Whether the reader cannot tell what the row is: an earlier row whose `created_at` a migration has moved, or a
+    /// new row that reuses the earlier row's ID. All the row's steps are then sent, and the partitions decide, because
+    /// they know whether the earlier row was published.
     func isAmbiguous(_ row: OutboxRow) -> Bool {
         entries[row.key.id]?.creation.flatMap { row.creation?.isAmbiguous(with: $0) } ?? false
     }

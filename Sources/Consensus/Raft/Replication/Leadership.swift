@@ -96,8 +96,11 @@ struct Leadership: Sendable {
 
     /// Sends the followers what they may receive now. The replicator may hold back, until `RaftNode.releaseDeferred`,
     /// what no commit waits for: a new commit index, and entries for followers that the quorum does not need
-    /// (`RaftSettings.Deferral`). It holds back nothing during a leadership transfer, and nothing from a follower that
-    /// has yet to be sent the commit index `Proposals.urgentCommit`.
+    /// (`RaftSettings.Deferral`).
+    ///
+    /// Nothing is held back during a leadership transfer. Followers must also learn at once that the term's first entry
+    /// or a membership change is committed (`Proposals.urgentCommit`). Until a follower has been sent that commit
+    /// index, it gets everything without delay.
     mutating func replicate(log: inout RaftLog, output: inout RaftOutput) {
         let urgentCommit = transfer.target == nil ? proposals.urgentCommit : .max
         replicator.replicate(log: &log, urgentCommit: urgentCommit, output: &output)

@@ -10,7 +10,7 @@ import Raft
 /// By then, the records that were applied in earlier turns have been sent to the client edges.
 final class ControlCatchUp {
     /// One round of asking all nodes which revision of the records they have. The newest revision among a majority's
-    /// answers includes every change that `RecordConfirmations` has confirmed.
+    /// answers includes every change that a majority has applied, because any two majorities share a node.
     private struct Survey {
         /// A random number that replies repeat, so that replies to other queries do not count.
         let token: UInt64
@@ -65,10 +65,13 @@ final class ControlCatchUp {
         if case .append(let request) = message.body { leaderCommit = request.commit }
     }
 
-    /// Whether a node that has just started knows enough to admit clients. A node with the cluster's state on disk only
-    /// has to apply its own control log, unless the replica is *faulty*: it has lost entries or state, and depends on a
-    /// leader to repair it. The node does not wait for that repair. A node without the cluster's state on disk must
-    /// catch up with the control leader. A new standby must also have received its primary's records.
+    /// Whether a node that has just started knows enough to admit clients:
+    ///
+    /// - A node that has the cluster's state on disk must have applied the committed entries of its own control log.
+    /// - If that node's replica is *faulty*, the node admits clients with the state that it has. A faulty replica has
+    ///   lost entries or state, and only a leader can repair it.
+    /// - A node without the cluster's state on disk must have caught up with the control leader.
+    /// - In all three cases, a new standby must also have received its primary's records.
     private func hasLearnedCluster(_ replica: Replica) -> Bool {
         guard context.control.isFounded, context.control.region?.awaitsFirstRecords != true else { return false }
         if context.settings.isEstablished {
@@ -100,8 +103,8 @@ final class ControlCatchUp {
     /// Whether a majority, counting this node, has answered, and this node has the newest revision among the answers.
     private func isAnswered(_ survey: Survey, _ replica: Replica) -> Bool {
         guard context.featureLevel >= FeatureLevel.recordQueries else {
-            // Below this feature level, nodes cannot be asked for their revisions. Instead, the control leader gets
-            // `suspectAfter` to send what this node has missed.
+            // Below this feature level, nodes cannot be asked for their revisions. Instead, wait for the interval
+            // `suspectAfter`, which gives the control leader time to send what this node has missed.
             return context.now - survey.begunAt >= context.settings.suspectAfter && hasLeadersLog(replica)
         }
         let members = context.control.members

@@ -24,7 +24,8 @@ struct CursorReceipts {
     mutating func noteCursors(from node: NodeID) { senders.insert(node) }
 
     /// Keeps a request until the owner's entries so far are applied: those up to `lastIndex`, and `unproposed` more.
-    /// Returns false if `node` has sent no cursors since its last request; the caller then answers at once.
+    /// Returns false if `node` has sent no cursors since its last request; the caller then answers at once. A relay
+    /// resends its cursors before it repeats a request, so the repeated request is held too.
     mutating func hold(_ token: UInt64, for node: NodeID, unproposed: Int, lastIndex: LogIndex) -> Bool {
         guard senders.remove(node) != nil else { return false }
         if rows.contains(where: { $0.node == node && $0.token == token }) { return true }
