@@ -72,7 +72,8 @@ struct LookAhead {
     }
 
     /// Ends the pass, if there is one. The next may begin at once. Call it instead of `endPass` when the reader has to
-    /// send the table's rows again from the start, as it does when the cluster reaches feature level 6.
+    /// send the table's rows again from the start. The reader does that when the cluster reaches feature level 6, so
+    /// that the partitions learn each row's `OutboxCreation`.
     mutating func cancelPass() {
         if let pass { state = .scheduled(due: pass.due) }
     }

@@ -14,8 +14,9 @@ struct NamedRooms {
     private static let countMax = 16_384
     private static let nameBytesMax = 255
 
-    /// What was found, in the order of the payload. Each room appears once with the position `notStored`. A call with
-    /// an `offset` adds a further element, for the message at that offset.
+    /// What was found, in the order of the payload. Each room appears once with the position `notStored`, which says
+    /// that the payload was meant for that room, but is not one of its messages. A call with an `offset`, such as an
+    /// edit, adds a further element for the message at that offset.
     private(set) var sources: [MessageOrigin.Source] = []
     private var lastRoom: RoomName?
     private var known: Set<RoomName> = []

@@ -4,8 +4,9 @@ package struct RevocationReport: AdminReport, Sendable, Equatable {
     package var state: String? = "done"
     /// The names of the members that have not confirmed the change. Nil if there are none.
     package var unreached: [String]?
-    /// True if the other members could not be asked, because the feature level is below 6. Nil if the node that answers
-    /// is too old to have this field, which also means unconfirmed.
+    /// True if members that are not in `unreached` may lack the change too. That happens below feature level 6, where
+    /// members cannot be asked, and `unreached` lists only those that are down or suspected. Nil if the node that
+    /// answers is too old to have this field, which also means unconfirmed.
     package var unconfirmed: Bool?
 
     package init(unreached: [String], isListComplete: Bool) {

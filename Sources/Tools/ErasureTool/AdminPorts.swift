@@ -3,7 +3,8 @@ import ClusterConfiguration
 import Erasure
 import Primitives
 
-/// Carries the command line's erasure requests (`ErasureCalls`) to the admin ports of the configured cluster's nodes.
+/// Carries the command line's erasure requests (`ErasureCalls`) to the admin ports of the cluster's members, including
+/// those that the configuration file does not list.
 package struct AdminPorts: ErasureTransport {
     private let cluster: ClusterAdmin
 

@@ -13,6 +13,7 @@ final class SubscriberCensus {
 
     private let context: ShardContext
     /// With more channels and patterns than this, the hub is *crowded*, and reports only `Subscribed.everything`.
+    /// A script's PUBLISH then returns at least 1 for every channel.
     private let limit: Int
     private var reported: Set<Subscribed> = []
     private var due = Instant.zero
