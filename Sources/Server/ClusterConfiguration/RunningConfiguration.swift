@@ -124,7 +124,7 @@ extension ClusterConfiguration {
     }
 
     /// Returns this configuration with those secrets of `new` that are validated against other settings, or compared
-    /// between nodes.
+    /// between nodes. Call it before such a check, because a `RunningConfiguration` keeps the secrets from startup.
     package func adoptingSecrets(of new: ClusterConfiguration) -> ClusterConfiguration {
         var running = self
         running.cluster.secret = new.cluster.secret

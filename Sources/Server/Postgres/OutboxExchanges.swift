@@ -78,7 +78,8 @@ package struct OutboxExchanges {
             }
         }
         // The facts, by index: 0, the server is in recovery; 1, the table has another reader; 2, the payload is jsonb;
-        // 3, the sequence that generates the IDs; 4, the table's OID; 5 and 6, the columns' types and revisions.
+        // 3, the sequence that generates the IDs; 4, the table's OID; 5, the columns' types; 6, their
+        // *revisions*: the `xmin` of each column's row in `pg_attribute`, which changes when the column is altered.
         guard facts.first == "f" else {
             throw OutboxFailure(reason: "the server is in recovery; connect to the primary")
         }
@@ -93,13 +94,13 @@ package struct OutboxExchanges {
         page.hasOtherReader = facts[1] == "t"
         let numbers: [UInt64] = facts[4...].map(OutboxSQL.hash)
         var columns = OutboxColumns(table: numbers[0], types: numbers[1], revision: numbers[2])
+        // `facts[3]` is `OPTIONS:FILE:IS_FROM_TRUNCATE` (`OutboxSQL.sequence`), or empty if the table has no sequence.
         if case let sequence = facts[3].split(separator: ":"), sequence.count == 3 {
             columns.sequenceOptions = UInt32(truncatingIfNeeded: OutboxSQL.hash(String(sequence[0])))
             columns.sequenceFile = UInt32(sequence[1]) ?? 0
             columns.isSequenceFromTruncate = sequence[2] == "true"
         }
-        // `facts[5]` lists the columns' types, and `facts[6]` their revisions (see `OutboxColumns`). Both lists begin
-        // with the column `created_at`.
+        // The lists of types and of revisions are sorted by column name, so both begin with `created_at`.
         let versions = facts[5...].flatMap { $0.split(separator: ",").prefix(1) }
         columns.createdAtVersion = UInt32(truncatingIfNeeded: OutboxSQL.hash(versions.joined(separator: ",")))
         page.columns = columns

@@ -32,14 +32,14 @@ final class RoomCleaner {
 
     func expireIfDue() { if needsExpiry { expiring.request(for: owner, step: expire) } }
 
-    /// Whether to propose an expiry. Something must be due, so that an idle partition writes no needless entries. An
-    /// expiry begins at most once per `BrokerSettings.housekeeping`, or once per Raft tick in a partition near its
-    /// limit of rooms. A partition that still has the format of version 0.1.0 gets an expiry at every `housekeeping`
-    /// interval, whether or not something is due.
+    /// Whether to propose the command that removes what has expired. Something must be due, so that an idle partition
+    /// writes no needless entries. `BrokerSettings.housekeeping` must also have passed since the last such command, or
+    /// only a Raft tick in a partition near its limit of rooms. A partition that still has the format of version 0.1.0
+    /// gets the command at every `housekeeping` interval, whether or not something is due.
     ///
-    /// Besides messages, an expiry removes the records with which the partition detects a relay's repeated commands,
-    /// once that relay has long been silent (`RelayStreams.expire`). An expiry is therefore also proposed, even if no
-    /// message has expired, when it is time to look for silent relays again (`Owner.isRelayCheckDue`).
+    /// The command also makes the partition forget relays that have long been silent, whose records it keeps to detect
+    /// repeated commands (`RelayStreams.expire`). So even if no message has expired, the command is proposed when it is
+    /// time to look for silent relays again (`Owner.isRelayCheckDue`).
     private var needsExpiry: Bool {
         let since = now - owner.lastHousekeeping
         if since >= context.settings.housekeeping {

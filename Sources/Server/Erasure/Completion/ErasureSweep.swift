@@ -7,8 +7,8 @@ import Rooms
 /// copies that the cluster has made of erased messages. It searches all partitions.
 ///
 /// Each partition records its erasures in a *ledger* (`ErasureLedger`). After an erasure, the partition's owner
-/// *rewrites* the log without the erased messages, which also drops the expired ones. *Letters* are dead letters and
-/// the other copies (`MessageOrigin`).
+/// *rewrites* the log without the erased messages, which also drops the expired ones. *Letters* are all copies
+/// (`MessageOrigin`): dead letters, the records of failed outbox rows, and Pusher client events queued for a webhook.
 package struct ErasureSweep {
     /// The most offsets in one erase request. This keeps the request short enough for a node to forward it.
     private static let offsetsPerRequest = 64
@@ -152,8 +152,9 @@ package struct ErasureSweep {
         let isPlain = bytes.allSatisfy { (0x21...0x7E).contains($0) && !#"%&+#=?"<>\^`{|}[]"#.utf8.contains($0) }
         let name = isPlain ? "&room=" + String(decoding: bytes, as: UTF8.self) : "&room_hex=" + room
         for start in stride(from: 0, to: offsets.count, by: ErasureSweep.offsetsPerRequest) {
-            // `offsetsToErase` repeats the first offset, so that the request always has several. Unlike a request for
-            // one offset, such a request also succeeds if the room has expired since the search.
+            // `offsetsToErase` lists the first offset twice, so that [7] becomes [7, 7]. A request with one offset is
+            // refused if the room has no such message, but one with several is not. The request thus also succeeds for
+            // offset 0, and for a room that has been deleted since the search.
             let batch = ErasureKind.offsetsToErase(for: offsets[start...].prefix(ErasureSweep.offsetsPerRequest))
             let list: [String] = batch.map { String($0) }
             let query = "\(name)&offsets=\(list.joined(separator: ","))"

@@ -19,7 +19,7 @@ struct SpilledMessages: Sendable {
     private var blocks: Deque<SpillBlock> = []
     /// The index from offset to version, sorted by offset.
     private var changed: Deque<Changed> = []
-    /// By version: the bodies that are too large for a log entry, and therefore stay in memory.
+    /// By version: the bodies that are larger than `FoldedMessage.spilledBytesMax`, and therefore stay in memory.
     private var oversized: [UInt64: [UInt8]] = [:]
     /// The bytes of memory that `blocks` and `oversized` take.
     private var blockMemory = 0
