@@ -29,7 +29,7 @@ struct LookAhead {
 
     private var state = State.idle
 
-    var isPassing: Bool { pass != nil }
+    var isSkippingHeldRows: Bool { pass != nil }
     /// The IDs of the rows that the next read skips.
     var skipped: [Int64] { pass?.skipped ?? [] }
     /// The latest batch of the pass. The next batch holds back the same rooms. Nil outside a pass.
@@ -62,13 +62,13 @@ struct LookAhead {
     /// because each batch then inherits the held rooms of the batch before it, and the reason why they are held back
     /// (`OutboxBatch.delay`).
     mutating func reset() {
-        assert(!isPassing, "each batch of a pass inherits the delay of the one before")
+        assert(!isSkippingHeldRows, "each batch of a pass inherits the delay of the one before")
         state = .idle
     }
 
     /// Ends the pass, if there is one. The next may begin after `pause`.
     mutating func endPass(at now: Instant) {
-        if isPassing { state = .scheduled(due: now + LookAhead.pause) }
+        if isSkippingHeldRows { state = .scheduled(due: now + LookAhead.pause) }
     }
 
     /// Ends the pass, if there is one. The next may begin at once. Call it instead of `endPass` when the reader has to

@@ -189,7 +189,7 @@ package final class OutboxReader {
         guard kept < OutboxReader.skipLimit else {
             return backOff(run, because: .error("\(kept) rows wait for the standby (wait_for_standby)"))
         }
-        if !run.lookAhead.isPassing, run.sinceClaim == .unread { run.sinceClaim = .read }
+        if !run.lookAhead.isSkippingHeldRows, run.sinceClaim == .unread { run.sinceClaim = .read }
         run.partitions.beginBatch()
         let plan = run.deletions.plan(limit: settings.batchSize, at: api.now)
         let request = OutboxRequest(
@@ -229,7 +229,7 @@ package final class OutboxReader {
         }
         guard request.limit > 0 else { return backOff(run, because: .error("too many rows cannot be deleted")) }
         if !page.rows.isEmpty { run.schedule.noteRows(at: api.now) }
-        if !run.lookAhead.isPassing { run.lag.note(page.rows, at: api.now) }
+        if !run.lookAhead.isSkippingHeldRows { run.lag.note(page.rows, at: api.now) }
         run.partitions.noteFloor(page.lowestID, at: api.now)
         if page.lowestID == nil, run.sinceClaim == .read { run.sinceClaim = .seenEmpty }
         if run.sinceClaim == .seenEmpty, page.rows.contains(where: run.rows.isAmbiguous) { run.sinceClaim = .read }
@@ -266,7 +266,7 @@ package final class OutboxReader {
         let repeated = batch.rows.filter { $0.progress.isDone && exchange(&$0.progress.isRepeat, with: false) }
         if !repeated.isEmpty { report(.rowsRepeated(ids: repeated.map(\.row.key.id))) }
         // A page that only waits for a claim or a step limit is read again, and says nothing about the cluster's speed.
-        if batch.delay != .routine || run.lookAhead.isPassing {
+        if batch.delay != .routine || run.lookAhead.isSkippingHeldRows {
             run.pageSize.notePage(of: batch.rows.count, took: api.now - start)
         }
         if let delay = batch.delay {

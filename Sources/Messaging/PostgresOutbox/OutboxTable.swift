@@ -80,10 +80,10 @@ package struct OutboxFailure: Error, Sendable {
     /// Holds no secrets.
     package var reason: String
     /// A single row may be the cause: it is locked, or cannot be converted.
-    package var mayBeOfOneRow: Bool
+    package var mayBeCausedByOneRow: Bool
 
-    package init(reason: String, mayBeOfOneRow: Bool = false) {
+    package init(reason: String, mayBeCausedByOneRow: Bool = false) {
         self.reason = reason
-        self.mayBeOfOneRow = mayBeOfOneRow
+        self.mayBeCausedByOneRow = mayBeCausedByOneRow
     }
 }

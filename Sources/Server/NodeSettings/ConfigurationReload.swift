@@ -10,7 +10,7 @@ package final class ConfigurationReload: Sendable {
     private let logger: Logger
     private let load: @Sendable () throws -> ClusterConfiguration
     /// Reloads run one at a time.
-    private let turn = Lock(())
+    private let reloadLock = Lock(())
 
     /// - Parameter load: reads the file, and applies the overrides of the environment and the command line.
     package init(
@@ -28,7 +28,7 @@ package final class ConfigurationReload: Sendable {
     /// Applies the file and logs the result. A file with errors changes nothing.
     @discardableResult
     package func run() -> ReloadReport {
-        turn.withLock { _ in
+        reloadLock.withLock { _ in
             let (report, plan) = check()
             guard let plan else {
                 let reason = report.error?.replacing("\n", with: "; ") ?? ""
@@ -49,7 +49,7 @@ package final class ConfigurationReload: Sendable {
     /// Returns what `run` would report, and the configuration that the node would then run with, which is nil if the
     /// file has errors. Changes nothing.
     package func dryRun() -> (report: ReloadReport, running: ClusterConfiguration?) {
-        let (report, plan) = turn.withLock { _ in check() }
+        let (report, plan) = reloadLock.withLock { _ in check() }
         return (report, plan?.running.current)
     }
 

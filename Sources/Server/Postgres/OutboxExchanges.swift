@@ -55,7 +55,7 @@ package struct OutboxExchanges {
             return page
         } catch {
             seesSystemColumns = nil
-            if error.mayBeOfOneRow { isolatesUntil = now + OutboxExchanges.isolation }
+            if error.mayBeCausedByOneRow { isolatesUntil = now + OutboxExchanges.isolation }
             throw error
         }
     }
@@ -86,7 +86,7 @@ package struct OutboxExchanges {
         let wanted = Set(request.deleting)
         if let kept = page.rows.first(where: { wanted.contains($0.key) }) {
             let reason = "DELETE has left row \(kept.key.id) in the table; check its rules and triggers"
-            throw OutboxFailure(reason: reason, mayBeOfOneRow: true)
+            throw OutboxFailure(reason: reason, mayBeCausedByOneRow: true)
         }
         countsDeletions = countsDeletions || deleted > 0
         // If DELETE has found fewer rows than it was given, another reader may have deleted them (`OtherReaderWatch`).

@@ -85,7 +85,7 @@ package final class PostgresConnection {
                 guard unsent >= 0 else { throw lastFailure }
                 guard now < deadline else {
                     // The server's own timeout does not interrupt the conversion of one huge value.
-                    throw OutboxFailure(reason: "the server has not answered in time", mayBeOfOneRow: true)
+                    throw OutboxFailure(reason: "the server has not answered in time", mayBeCausedByOneRow: true)
                 }
                 // Flushing may have read the answer.
                 guard pq.isBusy(handle) == 1 else { break }
@@ -106,7 +106,7 @@ package final class PostgresConnection {
                 // Only the primary message, since the details may quote a row.
                 var failure = pq.errorField(result, Int32(UInt8(ascii: "M"))).map(failure) ?? lastFailure
                 let code = pq.errorField(result, Int32(UInt8(ascii: "C"))).map { String(cString: $0) }
-                failure.mayBeOfOneRow = OutboxSQL.codesOfOneRow.contains(code ?? "")
+                failure.mayBeCausedByOneRow = OutboxSQL.codesOfOneRow.contains(code ?? "")
                 throw failure
             }
         }

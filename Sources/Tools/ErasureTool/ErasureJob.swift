@@ -80,7 +80,7 @@ package struct ErasureJob {
             try ErasureJob.expectSupport(in: client.reports)
             let record = try await erase(subject, partitions: partitions, &sweep, &client, &summary)
             try await sweep.eraseCopies(with: record, &client)
-            tell(result(of: subject, messages: summary.messages, deadLetters: sweep.deadLetters))
+            tell(result(of: subject, messages: summary.messages, deadLetters: sweep.copies))
         } else if client.isStandby {
             summary.notChecked.append("dead letters: vencejo erase searches them on the primary")
         } else {
@@ -89,9 +89,9 @@ package struct ErasureJob {
             } catch {
                 summary.waitingFor = [ErasureObstacle(reason: "dead letters were not searched: \(error)")]
             }
-            if sweep.deadLetters > 0 { tell("Erased \(ErasureJob.counted(sweep.deadLetters, "dead letter")).") }
+            if sweep.copies > 0 { tell("Erased \(ErasureJob.counted(sweep.copies, "dead letter")).") }
         }
-        summary.deadLetters = sweep.deadLetters
+        summary.deadLetters = sweep.copies
         if sweep.lacksRecords { summary.notChecked.append("dead letters of erasures that are no longer on record") }
         if !isDryRun {
             let obstacles = try await waitForDisks(partitions: partitions, &client)

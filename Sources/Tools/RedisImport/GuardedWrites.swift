@@ -83,10 +83,10 @@ package struct GuardedWrites {
     ///
     /// - Parameters:
     ///   - script: the result of `script(writing:)`.
-    ///   - number: the batch's number. The script stores it in the record, unless there is nothing to write and `start`
-    ///     is `unchanged`.
-    package func command(_ script: [UInt8], _ start: ExpectedState, number: Int) -> [[UInt8]] {
-        [Array("EVAL".utf8), script] + ["0", start.rawValue, String(number)].map { Array($0.utf8) } + arguments
+    ///   - number: the batch's number. The script stores it in the record, unless there is nothing to write and
+    ///     `expected` is `unchanged`.
+    package func command(_ script: [UInt8], _ expected: ExpectedState, number: Int) -> [[UInt8]] {
+        [Array("EVAL".utf8), script] + ["0", expected.rawValue, String(number)].map { Array($0.utf8) } + arguments
     }
 
     /// Returns the `run_id` that Redis had when the record was stored, and the `number` that was passed to `command`.

@@ -37,7 +37,7 @@ struct BackupCut {
             guard case .accepted(let term, let index) = replica.raft.propose(entry) else { continue }
             // An owner of rooms counts only the entries that it has gathered, which the hold keeps behind this one.
             replica.keyOwner?.proposed(index, entry)
-            replica.mark()
+            replica.scheduleWork()
             cuts.append(GroupCut(group: replica.group, index: index, term: term))
         }
         return cuts
@@ -50,7 +50,7 @@ struct BackupCut {
 
     private func endHold() {
         context.hold.release()
-        for replica in context.replicas.all where replica.raft.role == .leader { replica.mark() }
+        for replica in context.replicas.all where replica.raft.role == .leader { replica.scheduleWork() }
     }
 }
 

@@ -127,7 +127,7 @@ package final class ReplicaComparison {
             guard case .accepted(_, let index) = replica.raft.proposeBarrier(barrier.bytes) else { return }
             round.index = index
             rows[row].round = round
-            replica.mark()
+            replica.scheduleWork()
         } else {
             rows[row].round = round
             let request = PeerMessage.digestRequest(replica.group, at: round.index, from: first)
@@ -252,7 +252,7 @@ package final class ReplicaComparison {
             if replica.raft.role == .leader, context.now < until, let successor = context.successor(of: replica) {
                 if replica.raft.transferringTo == nil {
                     replica.raft.transferLeadership(to: successor.id)
-                    replica.mark()
+                    replica.scheduleWork()
                 }
                 return false
             }

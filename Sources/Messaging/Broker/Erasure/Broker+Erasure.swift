@@ -129,7 +129,7 @@ extension Broker {
         let published: UInt64 = owner.withState { $0.keyspace.messages.lastNumber }
         guard messages <= published else { return }
         replica.purge?.request(messages: messages, erasures: erasures)
-        replica.mark()
+        replica.scheduleWork()
     }
 
     // MARK: Former logs
@@ -149,6 +149,6 @@ extension Broker {
     package func purgeFormerLog(of partition: PartitionID) {
         guard let replica = context.replicas[GroupID(partition: partition)] else { return }
         replica.purge?.requestFormerLog()
-        replica.mark()
+        replica.scheduleWork()
     }
 }

@@ -70,7 +70,7 @@ final class OwnerHandover {
             phase = .transferring
             owner.replica.raft.transferLeadership(to: target)
             // Schedule the replica for this turn, so that Raft's messages for the transfer are sent.
-            owner.replica.mark()
+            owner.replica.scheduleWork()
         }
         return true
     }

@@ -167,7 +167,7 @@ final class KeyOwner: Owner {
         if openEntry == nil { openEntry = newEntry(withKeys { $0.takeUses() }) }
         add(&openEntry!)
         if openEntry!.byteCount >= context.settings.batchBytes, let entry = takeOpenEntry() { enqueue(entry) }
-        replica.mark()
+        replica.scheduleWork()
     }
 
     private func newEntry(_ uses: [(database: Int, key: [UInt8])]) -> KeyEntryWriter {
@@ -443,7 +443,7 @@ final class KeyOwner: Owner {
         guard acceptsWrites else { return }
         // The entry for these reads may have got an earlier time, because the cluster's clock was corrected.
         if readState.awaitsLogTime { reads.advanceLogTime() }
-        if hasOpenEntry { replica.mark() }
+        if hasOpenEntry { replica.scheduleWork() }
         if withState({ $0.remembersRelays }) { housekeepRelays() }
         if !isExpiring, hasDeadline(by: time) {
             isExpiring = true

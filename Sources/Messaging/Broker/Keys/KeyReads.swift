@@ -68,7 +68,7 @@ struct KeyReads {
     private func holdsLease(at instant: Instant?) -> Bool {
         guard let instant else { return false }
         let certainty = owner.replica.raft.useLease(at: instant)
-        if certainty == .renewing { owner.replica.mark() }
+        if certainty == .renewing { owner.replica.scheduleWork() }
         return certainty != .none
     }
 
@@ -97,7 +97,7 @@ struct KeyReads {
         // Reads of the same turn share one request to the majority.
         if owner.readState.confirmed.join(read) { return }
         guard owner.readState.confirmed.ask(read, &owner.replica.raft) else { return refuse(read) }
-        owner.replica.mark()
+        owner.replica.scheduleWork()
     }
 
     /// Retries the reads that arrived before the log had their feature level.

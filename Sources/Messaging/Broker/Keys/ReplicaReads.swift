@@ -43,10 +43,10 @@ final class ReplicaReads {
     private var lastRound: UInt64 = 0
     /// When the question of the last complete round was sent. Nil if the owner may have revealed a newer state since
     /// (`requireNewRound`).
-    private var currentAt: Instant?
+    private var upToDateAt: Instant?
     /// The index of the newest entry that clients may have seen. A replica that was removed and added again may be
     /// behind it, and must not answer until it has caught up.
-    private var shown: LogIndex = 0
+    private var newestSeenIndex: LogIndex = 0
     private var pausedUntil = Instant.zero
 
     init(_ relay: KeyRelay, _ context: ShardContext) {
@@ -70,9 +70,9 @@ final class ReplicaReads {
 
     /// Runs a batch of reads on the replica and returns its outcome, or nil if the replica cannot answer at once.
     func runInline(_ batch: ArraySlice<UInt8>) -> KeyOutcome? {
-        guard let currentAt, context.now - currentAt < lag, let keys else { return nil }
+        guard let upToDateAt, context.now - upToDateAt < lag, let keys else { return nil }
         // Once half of the permitted lag has passed, schedule `flush` to start the next round.
-        if rounds.isEmpty, (context.now - currentAt) * 2 > lag { relay.mark() }
+        if rounds.isEmpty, (context.now - upToDateAt) * 2 > lag { relay.scheduleWork() }
         return run(batch, on: keys)
     }
 
@@ -80,17 +80,18 @@ final class ReplicaReads {
     func take(_ batch: ArraySlice<UInt8>, hub: Int, token: RequestToken) {
         if let outcome = runInline(batch) { return context.answer(token, .success(outcome), to: hub) }
         let read = Read(batch: batch, hub: hub, token: token)
-        guard keys != nil, currentAt.map({ context.now - $0 >= lag }) ?? true,
+        guard keys != nil, upToDateAt.map({ context.now - $0 >= lag }) ?? true,
             unasked.count + rounds.count < context.settings.pendingFetches
         else { return forward([read]) }
         unasked.append(read)
-        relay.mark()
+        relay.scheduleWork()
     }
 
     /// Runs the batch on the replica. Returns nil in these cases, which leaves the batch to the owner:
     ///
     /// - The replica is busy with a slow command.
-    /// - The replica has not yet applied the entry at `shown`, or the entry that sets the cluster's feature level.
+    /// - The replica has not yet applied the entry at `newestSeenIndex`, or the entry that sets the cluster's feature
+    ///   level.
     /// - The batch has a script or a slow read, or `keymiss` notifications are on.
     /// - The batch reads a key whose deadline has passed by the clock, but not yet by the timestamps of the applied
     ///   entries (see `ReadClock`).
@@ -101,10 +102,10 @@ final class ReplicaReads {
         let time = keys.time
         let outcome = batch.withUnsafeBytes { batch in
             keys.withState { state -> KeyOutcome? in
-                guard state.applied >= shown, !state.announcesMisses,
+                guard state.applied >= newestSeenIndex, !state.announcesMisses,
                     !keys.readState.mustWait(batch, at: time, &state)
                 else { return nil }
-                shown = state.applied
+                newestSeenIndex = state.applied
                 return try? state.read(batch, from: relay.id, now: time)
             }
         }
@@ -121,7 +122,7 @@ final class ReplicaReads {
     /// Starts a round if reads are waiting for one. Also starts one when half of the permitted lag has passed since the
     /// last round, so that the replica can go on serving reads without a pause.
     func flush() {
-        let isDue = rounds.isEmpty && currentAt.map { (context.now - $0) * 2 > lag } == true
+        let isDue = rounds.isEmpty && upToDateAt.map { (context.now - $0) * 2 > lag } == true
         guard !unasked.isEmpty || isDue else { return }
         lastRound += 1
         rounds.append(Round(number: lastRound, askedAt: context.now, reads: exchange(&unasked, with: [])))
@@ -138,7 +139,7 @@ final class ReplicaReads {
         rounds[row].index = index
         // Followers may put off applying entries. Reads are waiting, so have this one apply them in this turn.
         keys.replica.raft.releaseDeferred(awaited: index)
-        keys.replica.mark()
+        keys.replica.scheduleWork()
         serve()
     }
 
@@ -146,8 +147,8 @@ final class ReplicaReads {
     func serve() {
         while let index = rounds.first?.index, let keys, keys.withState({ $0.applied }) >= index {
             let round = rounds.removeFirst()
-            shown = max(shown, index)
-            if round.isLatest { currentAt = round.askedAt }
+            newestSeenIndex = max(newestSeenIndex, index)
+            if round.isLatest { upToDateAt = round.askedAt }
             for read in round.reads {
                 guard let outcome = run(read.batch, on: keys) else {
                     forward([read])
@@ -160,15 +161,15 @@ final class ReplicaReads {
 
     /// The owner has told this node something that the replica may not show yet, so later reads need a new round.
     func requireNewRound() {
-        currentAt = nil
+        upToDateAt = nil
         for row in rounds.indices { rounds[row].isLatest = false }
     }
 
     /// Forwards the waiting reads to the owner, and forgets all log indices: after a recovery or a promotion, they may
     /// not match the new owner's log.
     func ownerChanged() {
-        currentAt = nil
-        shown = 0
+        upToDateAt = nil
+        newestSeenIndex = 0
         forward(exchange(&rounds, with: []).flatMap(\.reads) + exchange(&unasked, with: []))
     }
 

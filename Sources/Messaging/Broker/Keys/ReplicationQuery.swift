@@ -13,14 +13,14 @@ enum ReplicationQuery {
             // With early answers, other replicas may lack writes that were already answered, so the owner reports none.
             guard !owner.answersEarly else { return number(0) }
             // The client asks again, and has to wait no longer than necessary.
-            if replica.raft.releaseDeferred() { replica.mark() }
+            if replica.raft.releaseDeferred() { replica.scheduleWork() }
             // Compares with the index at the time of the request. Under load, no replica has the entries committed
             // since.
             return number(replica.raft.status().peers.count { $0.id != context.settings.node && $0.match >= index })
         case KeyBatch.Kind.position.rawValue:
             guard !owner.answersEarly else { return .replied([]) }
             replica.raft.releaseDeferred(awaited: index)
-            replica.mark()
+            replica.scheduleWork()
             var writer = ByteWriter(capacity: 8)
             writer.write(index)
             return .replied(writer.bytes)

@@ -24,7 +24,7 @@ final class ControlCatchUp {
     let confirmations: RecordConfirmations
     private let context: ShardContext
     /// True once the shards were told that they may admit clients.
-    private var isKnown: Bool
+    private var knowsCluster: Bool
     /// The commit index in the control leader's last append.
     private var leaderCommit: LogIndex = 0
     private var survey: Survey?
@@ -33,14 +33,14 @@ final class ControlCatchUp {
     init(_ context: ShardContext) {
         self.context = context
         confirmations = RecordConfirmations(context)
-        isKnown = context.settings.knowsCluster
+        knowsCluster = context.settings.knowsCluster
     }
 
     func tick() {
         confirmations.tick()
         guard let replica = context.replicas.control else { return }
-        if !isKnown, hasLearnedCluster(replica) {
-            isKnown = true
+        if !knowsCluster, hasLearnedCluster(replica) {
+            knowsCluster = true
             tellShards(.clusterIsKnown)
         }
         guard let survey else { return }

@@ -87,7 +87,7 @@ final class ControlLeader {
 
     @discardableResult
     func propose(_ command: ControlCommand) -> Bool {
-        replica.mark()
+        replica.scheduleWork()
         if case .accepted = replica.raft.propose(command.encoded()) { return true }
         return false
     }

@@ -102,7 +102,7 @@ final class MembershipChanges {
     }
 
     private func propose(_ change: MembershipChange, _ replica: Replica) -> Bool {
-        replica.mark()
+        replica.scheduleWork()
         if case .accepted = replica.raft.proposeMembership(change) { return true }
         return false
     }

@@ -34,7 +34,7 @@ final class DoubtTracker {
                 // possible loss.
                 if let partition = replica.group.partition { notePossibleLoss(in: partition) }
             }
-            if replica.raft.endDoubtIfRepaired() { replica.mark() }
+            if replica.raft.endDoubtIfRepaired() { replica.scheduleWork() }
             if replica.raft.mayLackEnd { isOver = false }
         }
         guard isOver, context.doubt != .all || !context.replicas.all.contains(where: awaitsRepair) else { return }

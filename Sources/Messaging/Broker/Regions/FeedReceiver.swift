@@ -107,7 +107,7 @@ final class FeedReceiver {
         while owner.now >= heldUntil, let (batch, arrival) = waiting.first, !awaitsRecords(batch, since: arrival) {
             for entry in batch.entries[proposedEntries...] {
                 guard case .accepted = owner.replica.raft.propose(entry) else { return }
-                owner.replica.mark()
+                owner.replica.scheduleWork()
                 proposedEntries += 1
             }
             waiting.removeFirst()

@@ -56,7 +56,7 @@ final class RegionLeader {
 
     private func propose(_ command: ControlCommand) {
         _ = replica.raft.propose(command.encoded())
-        replica.mark()
+        replica.scheduleWork()
     }
 
     private func announce(_ state: RegionState) {
@@ -225,7 +225,7 @@ final class RegionLeader {
             guard records.accepts(change, at: context.control.featureLevel),
                 case .accepted = replica.raft.propose(ControlCommand.write(change).encoded())
             else { return }
-            replica.mark()
+            replica.scheduleWork()
         }
         guard isTrusted, isComplete else { return }
         next.recordsRevision = source.revision

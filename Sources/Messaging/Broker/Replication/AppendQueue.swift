@@ -98,7 +98,7 @@ final class AppendQueue {
             replica.keyOwner?.runAhead(written: write.index)
             for _ in 0..<write.messageCount { deliver(heldMessages.removeFirst(), from: replica) }
             replica.receiver.installWhenIdle()
-            replica.mark()
+            replica.scheduleWork()
         }
         assert(!writes.isEmpty || heldMessages.isEmpty, "every held message waits for a write")
     }
@@ -107,7 +107,7 @@ final class AppendQueue {
     private func deliver(_ message: RaftMessage, from replica: Replica) {
         if message.to == context.settings.node {
             replica.raft.step(message)
-            replica.mark()
+            replica.scheduleWork()
         } else {
             context.output.peers.append(Envelope(message.to, .raft(replica.group, message)))
         }

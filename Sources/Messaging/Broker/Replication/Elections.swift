@@ -27,7 +27,7 @@ final class Elections {
             replica.raft.forgetLeader()
             if replica.leaderLostAt == nil { replica.leaderLostAt = peer.lastHeard }
             scheduleCampaign(replica, without: peer.id, spacing: context.settings.rankDelay)
-            replica.mark()
+            replica.scheduleWork()
         }
     }
 
@@ -75,7 +75,7 @@ final class Elections {
             replica.campaignsLeft -= 1
             replica.campaignAt = context.now + context.settings.rankDelay * 3
         }
-        replica.mark()
+        replica.scheduleWork()
     }
 
     /// Only rooms have epochs that a loss makes outdated.

@@ -92,7 +92,7 @@ final class EntryApplier {
         if !replica.isFaulty { apply(entries, to: replica) }
         keys.runAhead()
         keys.reads.beginSlow()
-        replica.mark()
+        replica.scheduleWork()
     }
 
     private func apply(_ entry: Entry, to replica: Replica) throws(DecodeError) {

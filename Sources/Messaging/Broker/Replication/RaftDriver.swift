@@ -65,7 +65,7 @@ final class RaftDriver {
                 elections.prepareTick(of: replica)
                 replica.raft.takesLeases = context.featureLevel >= FeatureLevel.readLeases
                 replica.raft.tick()
-                replica.mark()
+                replica.scheduleWork()
             }
             doubt.tick()
             wasIdle = quiescence.awake.isEmpty
@@ -78,7 +78,7 @@ final class RaftDriver {
         installer.recountFills(among: quiescence.awake)
         for replica in quiescence.awakeOrLeading {
             elections.campaignIfDue(replica)
-            if replica.withRaft({ $0.releaseDeferred() || $0.awaitsPromise }) { replica.mark() }
+            if replica.withRaft({ $0.releaseDeferred() || $0.awaitsPromise }) { replica.scheduleWork() }
             housekeep(replica)
             installer.fillIfNeeded(replica)
         }
@@ -106,7 +106,7 @@ final class RaftDriver {
         ownerships.serveIfTimeIsKnown(replica, owner)
         if owner.isServing { owner.tickRelays() }
         owner.housekeep()
-        if owner.hasQueued || replica.withRaft({ $0.isThrottled }) { replica.mark() }
+        if owner.hasQueued || replica.withRaft({ $0.isThrottled }) { replica.scheduleWork() }
         if let rooms = replica.roomOwner, rooms.withState({ $0.hasUnflushedRows }),
             !unflushedOwners.contains(where: { $0 === rooms })
         {
@@ -128,7 +128,7 @@ final class RaftDriver {
             replica.campaignAt = context.now
             elections.campaignIfDue(replica)
         }
-        replica.mark()
+        replica.scheduleWork()
     }
 
     // MARK: Outputs
@@ -177,7 +177,7 @@ final class RaftDriver {
     private func readLog(_ replica: Replica, _ read: LogRead) {
         context.read(replica, from: read.from, upTo: replica.raft.lastIndex, maxBytes: read.maxBytes) { entries in
             replica.raft.onEntriesRead(read, entries: entries ?? [])
-            replica.mark()
+            replica.scheduleWork()
         }
     }
 
@@ -209,7 +209,7 @@ final class RaftDriver {
         }
         while let replica = postponedReplicas.popLast() {
             replica.raft.resumeApplying()
-            replica.mark()
+            replica.scheduleWork()
         }
     }
 }

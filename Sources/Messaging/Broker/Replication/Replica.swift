@@ -95,7 +95,7 @@ final class Replica {
     func withRaft<R>(_ body: (inout RaftNode) -> R) -> R { body(&raft) }
 
     /// Schedules the replica for this turn's work.
-    func mark() {
+    func scheduleWork() {
         // A late answer from the disk may concern a replica that was removed in the meantime.
         guard !isDirty, !isRemoved else { return }
         isDirty = true
@@ -106,7 +106,7 @@ final class Replica {
     func transferLeadership(to node: NodeID) {
         guard let owner, owner.isServing, context.featureLevel >= FeatureLevel.rollCalls else {
             raft.transferLeadership(to: node)
-            return mark()
+            return scheduleWork()
         }
         owner.handOver(to: node)
     }
@@ -140,7 +140,7 @@ final class Replica {
         isFaulty = true
         raft.markFaulty()
         context.output.events.append(.replicaFaulty(group))
-        mark()
+        scheduleWork()
     }
 
     /// Reports an entry that this version cannot apply. The process must stop.

@@ -102,7 +102,7 @@ final class Replicas {
                     ? .replicaAdded(group) : restored.isRemoved ? .replicaRemains(group) : .replicaFaulty(group)
             )
         }
-        replica.mark()
+        replica.scheduleWork()
     }
 
     /// Makes the replicas that the placement table gives this node, or that its disk holds.

@@ -201,7 +201,7 @@ final class RoomOwner: Owner {
         if batch == nil { batch = RoomEntryWriter(timestamp: timeOfEntry(), capacity: capacity) }
         add(&batch!)
         if batch!.byteCount >= context.settings.batchBytes, let entry = takeOpenEntry() { enqueue(entry) }
-        replica.mark()
+        replica.scheduleWork()
     }
 
     override func proposed(_ index: LogIndex, _ data: [UInt8]) {
@@ -457,7 +457,7 @@ final class RoomOwner: Owner {
     private func confirm(_ read: Read, for node: NodeID) -> Bool {
         if reads.join((read, node)) { return true }
         guard reads.ask((read, node), &replica.raft) else { return false }
-        replica.mark()
+        replica.scheduleWork()
         return true
     }
 

@@ -137,7 +137,7 @@ class Owner {
         if isOwnLog, queued.isEmpty, !hasOpenEntry, term != replica.raft.term, let command = configuration() {
             term = replica.raft.term
             queued.append(command)
-            replica.mark()
+            replica.scheduleWork()
         }
         guard isOwnLog ? isBegun : historySeed != 0 else { return false }
         term = replica.raft.term
@@ -221,7 +221,7 @@ class Owner {
     final func advanceHandover() {
         guard handover?.advance() == false, replica.raft.role == .leader else { return }
         handover = nil
-        replica.mark()
+        replica.scheduleWork()
         resumeRelays()
     }
 
@@ -254,7 +254,7 @@ class Owner {
     /// Returns the entry's index, or nil if Raft does not accept it now.
     final func propose(_ command: CopyCommand) -> LogIndex? {
         guard case .accepted(_, let index) = replica.raft.propose(command.encoded) else { return nil }
-        replica.mark()
+        replica.scheduleWork()
         return index
     }
 

@@ -47,7 +47,7 @@ class Relay {
     /// True if the owner knows this run.
     private final var hasReported = false
     /// True if the relay is on this turn's agenda.
-    private final var isMarked = false
+    private final var isScheduled = false
 
     final var now: Instant { context.now }
 
@@ -131,7 +131,7 @@ class Relay {
     final func resume(by node: NodeID) {
         guard owner == node else { return }
         pausedUntil = nil
-        if hasUnsent { mark() }
+        if hasUnsent { scheduleWork() }
     }
 
     /// True if a command or message may go to the owner now, and would overtake no held message.
@@ -177,7 +177,7 @@ class Relay {
                 lastProgress = now
                 restartStream()
             }
-            if hasUnsent { mark() }
+            if hasUnsent { scheduleWork() }
         }
         for command in stream.takeOverdue(at: now) { fail(command, .timeout) }
     }
@@ -233,7 +233,7 @@ class Relay {
         if stream.isEmpty { lastProgress = now }
         stream.append(command)
         charge()
-        mark()
+        scheduleWork()
     }
 
     final func renameStream() { stream.rename(context.newRelayID()) }
@@ -253,13 +253,13 @@ class Relay {
     private final func restartStream() {
         stream.restart()
         context.counters.streamsRestarted += 1
-        mark()
+        scheduleWork()
     }
 
     /// Schedules `flush` for the end of the turn.
-    final func mark() {
-        guard !isMarked else { return }
-        isMarked = true
+    final func scheduleWork() {
+        guard !isScheduled else { return }
+        isScheduled = true
         context.agenda.schedule(self)
     }
 
@@ -270,7 +270,7 @@ class Relay {
 
     /// Sends the owner as much as the link and the stream's window allow.
     func flush() {
-        isMarked = false
+        isScheduled = false
         // An owner that is merely slow has the commands already, so only a few are repeated until it answers.
         let bytes = stalledAt == nil ? context.settings.publishWindowBytes : context.settings.batchBytes
         let window = InFlight.Amount(commands: context.settings.publishWindow, bytes: bytes)
@@ -322,7 +322,7 @@ class Relay {
 
     final func endReceiptWait() {
         awaitsReceipt = false
-        if !held.isEmpty { mark() }
+        if !held.isEmpty { scheduleWork() }
     }
 
     /// Sends the owner a message that is never repeated, as soon as there is one and its link has capacity.
@@ -336,7 +336,7 @@ class Relay {
         }
         heldBytes += message.payloadBytes
         charge()
-        mark()
+        scheduleWork()
     }
 
     /// Removes the messages of `sendOnce` that have not been sent.
@@ -360,7 +360,7 @@ class Relay {
     final func removeDecided() {
         stream.removeDecided()
         charge()
-        if stream.hasUnsent { mark() }
+        if stream.hasUnsent { scheduleWork() }
     }
 
     /// The owner refuses the current attempt: either it is not the owner, or earlier commands are missing.

@@ -94,7 +94,7 @@ final class SnapshotInstaller {
         ) {
             replica.installed = nil
         }
-        replica.mark()
+        replica.scheduleWork()
     }
 
     /// A damaged replica drops its whole log. It keeps only its term and vote, which are intact.

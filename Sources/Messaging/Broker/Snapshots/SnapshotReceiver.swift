@@ -115,7 +115,7 @@ final class SnapshotReceiver {
             transfer = nil
             isInstalling = false
             replica.raft.abandonSnapshot()
-            replica.mark()
+            replica.scheduleWork()
             return nil
         }
         defer { transfer?.state = [] }

@@ -83,7 +83,7 @@ final class SnapshotSaver {
 
     func noteIndexRebuilt() {
         isIndexSaved = false
-        replica.mark()
+        replica.scheduleWork()
     }
 
     /// The size of the keys in memory, or in a snapshot if that is more.

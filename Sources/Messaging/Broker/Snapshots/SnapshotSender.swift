@@ -129,7 +129,7 @@ final class SnapshotSender {
     func end(to node: NodeID, succeeded: Bool) {
         guard let sent = transfers.removeValue(forKey: node) else { return }
         replica.raft.onSnapshotSent(to: node, through: succeeded ? sent.descriptor.index : nil)
-        replica.mark()
+        replica.scheduleWork()
     }
 
     /// The replica no longer leads.

@@ -20,7 +20,7 @@ package struct ErasureSweep {
     /// In a dry run: the erasures that the search for a user would have made.
     private var previewed: [ErasureRecord] = []
     /// How many copies `eraseCopies` has erased, or would have erased in a dry run.
-    package private(set) var deadLetters = 0
+    package private(set) var copies = 0
     /// True if a full ledger has dropped the records of old erasures, whose dead letters therefore cannot be found.
     package private(set) var lacksRecords = false
 
@@ -73,7 +73,7 @@ package struct ErasureSweep {
             let found = try await search("letters", "", &client) { finding in
                 finding.letters.filter { erased.covers($0) }.map { $0.offset }
             }
-            deadLetters += found.count
+            copies += found.count
             rewritten.formUnion(found.partitionsWithCopies)
             guard isLast || found.count == 0 else { continue }
             lacksRecords = erased.hasForgotten

@@ -102,17 +102,17 @@ final class FollowTarget {
 
     private func confirmWrites() { copied.apply(exchange(&unconfirmed, with: []), number: sent) }
 
-    /// Sends a batch, and throws `conflict` if somebody else has written. An empty batch with the default `start` only
-    /// makes that check.
+    /// Sends a batch, and throws `conflict` if somebody else has written. An empty batch with the default `expected`
+    /// only makes that check.
     ///
-    /// - Parameter start: the state in which the script may find the server: `.unchanged` since the last batch,
+    /// - Parameter expected: the state in which the script may find the server: `.unchanged` since the last batch,
     ///   `.unused` (without a record), `.restarted` with keys, or `.emptied` of all keys.
-    func write(_ writes: GuardedWrites, _ start: GuardedWrites.ExpectedState = .unchanged) throws(FollowFailure) {
-        if start != .unchanged || !writes.changes.isEmpty {
+    func write(_ writes: GuardedWrites, _ expected: GuardedWrites.ExpectedState = .unchanged) throws(FollowFailure) {
+        if expected != .unchanged || !writes.changes.isEmpty {
             sent += 1
             unconfirmed = writes.changes
         }
-        do { _ = try client.require([writes.command(script, start, number: sent)]) } catch {
+        do { _ = try client.require([writes.command(script, expected, number: sent)]) } catch {
             guard case .fatal(let reason) = error else { throw error }
             if reason.contains("Unknown Redis command") {
                 throw .fatal("\(client.endpoint.name) is too old: expiring hash fields need Redis 7.4 or Valkey 9.0")
@@ -121,7 +121,7 @@ final class FollowTarget {
             try checkEvictions()
             throw conflict
         }
-        if start != .unchanged || !writes.changes.isEmpty { confirmWrites() }
+        if expected != .unchanged || !writes.changes.isEmpty { confirmWrites() }
     }
 
     private var conflict: FollowFailure {

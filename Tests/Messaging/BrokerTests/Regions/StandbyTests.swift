@@ -147,7 +147,7 @@ import Testing
         entry.publish(relay: RelayID(rawValue: 1), sequence: 1, acknowledgedBelow: 1, command: command.encoded()[...])
         let replica = try #require(pair.west.broker(1).context.replicas[GroupID(partition: PartitionID(0))])
         _ = replica.raft.propose(entry.bytes)
-        replica.mark()
+        replica.scheduleWork()
         try pair.east.publishNow("a")
         pair.run(2000)
         #expect(pair.west.broker(1).regionStatus().problem == RegionLeader.conflict)
