@@ -108,8 +108,8 @@ final class FoldedReads {
             defer { while loads < FoldedReads.loadsMax, let next = awaitingLog.popFirst() { restart(next) } }
             guard owner.isServing, owner.term == term, let entries else { return }
             // The page is outdated if, during the log read, an erasure may have reached the room, the first wanted
-            // entry was dropped from the log, or `copy.resetAt` has changed. `copy` tracks replication between regions:
-            // a standby's state is replaced by the primary's snapshot, and a promotion can start new epochs.
+            // entry was dropped from the log, or the partition was reset. A reset changes `copy.resetAt`. It happens
+            // when a standby replaces its state with the primary's snapshot, or when a promotion starts new epochs.
             let isOutdated = owner.withState {
                 $0.copy.resetAt != resetAt || $0.erasures.mayConcern(reply.room, after: reply.erasures)
                     || first < $0.logFloor && entries.first?.index != first

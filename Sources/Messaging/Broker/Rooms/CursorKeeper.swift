@@ -10,7 +10,8 @@ final class CursorKeeper {
     /// `RoomOwner` holds this keeper, and so outlives it.
     private unowned let owner: RoomOwner
     private let context: ShardContext
-    /// Consumers' failed attempts to process a message, which may not be applied yet.
+    /// Recent cursor updates that report a consumer's failed attempt at a message. Their log entries may not be applied
+    /// yet, so `addCursor` looks here as well as in the state.
     private var failures = RecentFailures()
     private var receipts = CursorReceipts()
     private var starts = CursorStarts()

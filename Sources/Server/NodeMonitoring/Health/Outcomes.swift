@@ -14,7 +14,7 @@ package struct Outcomes: Equatable, Sendable {
     }
 
     enum Kind: Hashable, Sendable {
-        /// A stored publish or a Redis command that its owner has answered.
+        /// The owner of a partition has answered a publish to a stored room, or a Redis command.
         case served
         case failed(RequestFailure)
         case accepted(Credential)

@@ -4,8 +4,9 @@ import Primitives
 /// their messages. The caller reads the history from `next` on, passes each page to `consume`, and writes the returned
 /// records to the log. Since feature level 6.
 ///
-/// A `FoldedRoom` lacks the messages from before the room became editable, and those that it has dropped at an earlier
-/// feature level. That range of the history is the room's *unfolded* offsets.
+/// A `FoldedRoom` lacks the messages from before the room became editable. It also lacks those that were dropped to
+/// save memory below feature level 6, when messages could not be moved to the log (*spilled*) yet. That range of the
+/// history is the room's *unfolded* offsets.
 ///
 /// The history is read twice. The first pass finds each message's *version*, the offset of its last change, so that the
 /// second can put a message into a record as soon as that change is applied. A new owner starts over, but skips the

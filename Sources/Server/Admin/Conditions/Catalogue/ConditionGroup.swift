@@ -1,6 +1,7 @@
 /// A group of alert conditions in the `ConditionCatalogue`, such as `ClusterConditions`. The extension below has the
 /// `Signal` expressions that the conditions share. `increase` and `delta` cover the last minute unless they name a
-/// `window` in seconds.
+/// `window` in seconds. As in PromQL, a comparison keeps the series for which it holds, with their values, so
+/// `a.above(b).above(c)` means that `a` is above both.
 protocol ConditionGroup {}
 
 extension ConditionGroup {
