@@ -9,7 +9,7 @@ struct ReadSchedule {
     private enum State: Equatable {
         /// The next read is due at `until`, or already at `ifWoken` if `isWoken` is set.
         case waiting(until: Instant, ifWoken: Instant)
-        /// The table is being read, or the rows of that read are being carried out.
+        /// The table is being read, or the API calls in the fetched rows are running.
         case reading
     }
 
@@ -51,7 +51,8 @@ struct ReadSchedule {
 
     /// Ends a read that need not be repeated. The next one is due at once, unless `isIdle`.
     ///
-    /// - Parameter isIdle: the read has found no rows, and none are ready to be deleted.
+    /// - Parameter isIdle: the read has found no new rows, and no finished rows are ready to be deleted. The next read
+    ///   would delete those (`PendingDeletions`).
     mutating func endRead(isIdle: Bool, at now: Instant) {
         assert(state == .reading, "each read ends once")
         state = .waiting(until: isIdle ? now + pace.pause(at: now) : .zero, ifWoken: .zero)

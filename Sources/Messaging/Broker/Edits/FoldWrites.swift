@@ -34,16 +34,17 @@ struct FoldWrites {
 
     /// In log order.
     private var writes: [Write] = []
-    /// By room: the `lastVersion` of its newest eviction in flight.
+    /// By room: the `lastVersion` of its newest `.spill` in flight.
     private var spills: [RoomName: UInt64] = [:]
     private var loads: Set<ChangedMessage> = []
     private var replays = 0
 
     var isSpilling: Bool { !spills.isEmpty }
     var isReplaying: Bool { replays > 0 }
-    /// The partition's number of erasures when the oldest write in flight was added. Nil if nothing is in flight. A
-    /// rewrite of the log may count only these erasures as done, because a write in flight could put the text of a
-    /// later erasure back into the log.
+    /// The partition's number of erasures when the oldest write in flight was added. Nil if nothing is in flight.
+    ///
+    /// Suppose that a write was added after erasure 3, and carries a message that erasure 4 then erases. That write
+    /// will put the message back into the log. So a rewrite of the log that begins now covers only erasures 1 to 3.
     var lowestErasureCount: UInt64? { writes.first?.erasures }
 
     func isSpilling(_ version: UInt64, of room: RoomName) -> Bool { version <= spills[room] ?? 0 }

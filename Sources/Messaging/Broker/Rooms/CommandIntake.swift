@@ -21,6 +21,7 @@ final class CommandIntake {
         /// When the changes in `message` stop waiting for a `FoldReplay` of their room's history, which can take long.
         /// They then go to the log anyway, and are refused with `.loading` if the replay has not reached their message.
         let deadline: Instant
+        /// Called once all commands of `message` are gathered. See `afterWaitingCommands`.
         var whenGathered: (() -> Void)?
     }
 
@@ -28,8 +29,8 @@ final class CommandIntake {
     private enum Step {
         /// Add the change to an entry, together with the body of its message if that is spilled.
         case gather(with: LoadedMessage?)
-        /// The change has to wait for another command about its message to be applied: an *eviction*, which spills the
-        /// message, a record of a `FoldReplay`, or an earlier `LoadedMessage`.
+        /// The change has to wait for another command about its message to be applied: one that spills the message, a
+        /// record of a `FoldReplay`, or an earlier `LoadedMessage`.
         case wait
         /// The body of the change's message has to be read from the log first.
         case read(SpillPlace)
@@ -186,6 +187,7 @@ final class CommandIntake {
         isReading = true
         context.read(owner.replica, each: wanted, maxBytes: 1 << 20) {
             [self, writePeriod = owner.writePeriod] entries in
+            // Discard the result if the owner has stopped accepting writes at any time since the read began.
             guard owner.acceptsWrites, owner.writePeriod == writePeriod else { return }
             var found = found
             let data = Dictionary((entries ?? []).map { ($0.index, $0.data) }) { first, _ in first }

@@ -85,6 +85,7 @@ struct ErasureSearch: Sendable {
         if case .copies = goal, state.roomCount * ErasureSearch.sampleBytes < state.logBytes {
             return await page(ofRoomsIn: &state, after: "")
         }
+        // There is no sweep if no room has messages in the log.
         guard let sweep = LogSweep(state, at: 0) else {
             return await page(ofRoomsIn: &state, after: ErasureSearch.afterPass)
         }
@@ -137,8 +138,10 @@ struct ErasureSearch: Sendable {
                     answer.next = prefix + place.cursor
                     return answer
                 }
-                // Once per room, report the user's messages that have been removed from an editable room. A backend's
-                // edits of them name no sender, so the search by sender would miss those edits.
+                // Once per room, report the user's messages that a change has removed. Suppose that Ann's message was
+                // edited by a backend, and then removed. Her publication may have left the log while the edit, which
+                // does not name her, is still there. Only the removal's marker remembers that the message was hers.
+                // Erasing the message by its offset also erases the edit.
                 if case .messages(let filter) = goal, place.part == .folded, place.offset == 0 {
                     let removed = filter.removedMessages(of: room, in: state).filter { $0 < end }
                     bytes += answer.add(ErasureAnswer.Finding(room: Hex.text(Array(room.bytes)), offsets: removed))

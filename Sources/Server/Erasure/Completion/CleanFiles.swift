@@ -20,8 +20,8 @@ package struct CleanFiles {
         rooms = ErasureWatch(since: since)
     }
 
-    /// Polls the nodes until their files are clean, and then returns no obstacles. If `deadline` comes first, returns
-    /// those that remain.
+    /// Polls the nodes until their files are clean, and then returns an empty list. If `deadline` comes first, returns
+    /// the remaining *obstacles*: the reasons why the erasure is not complete yet.
     ///
     /// - Parameter progress: called with the remaining obstacles before each pause.
     package mutating func wait(

@@ -17,7 +17,8 @@ import Tracing
 ///
 /// A *condition* is an alert rule of `ConditionCatalogue`. The `see:` argument names the one whose runbook applies.
 package struct NodeCauses {
-    /// Fewer bad requests than this within `OutcomeJudge.window` are put down to chance, or to a single client.
+    /// Fewer failed or refused requests than this within `OutcomeJudge.window` are put down to chance, or to a single
+    /// client.
     private static let fewRequests: UInt64 = 5
     /// The maximum number of changes that `traffic` reports.
     private static let changesMax = 10

@@ -11,7 +11,8 @@ package struct TrafficJudge: Sendable {
     /// A fall or rise of one figure's level, from `usual` to `current`.
     package struct Change: Sendable {
         let measure: TrafficMeasure
-        /// The value of the measure's label, such as a role's name. Empty if the measure has no label.
+        /// The value of the measure's label, such as the role `member` for the count of web clients by role. Empty if
+        /// the measure has no label.
         let detail: String
         let usual: Double
         var current: Double
