@@ -12,6 +12,7 @@ package enum RelaySignal: Equatable, Sendable {
     case pause(round: UInt64)
     /// To the owner: the relay has received everything that was sent before the `pause`.
     case paused(round: UInt64)
+    /// To a relay that has registered: start or continue sending. Not sent during a roll call or a handover.
     case resume
 
     func encode(into writer: inout ByteWriter) {

@@ -38,6 +38,8 @@ struct Follower: Sendable {
         guard integrity.admit(request, term: term, lastIndex: log.lastIndex) else {
             return output.send(.appendReply(log.repairRequest), to: sender, term: term)
         }
+        // Ignore a request that contradicts entries which this replica has committed. That can happen if the voters'
+        // disks were restored to an earlier time.
         if log.hasCommitted(otherThan: request) {
             if !integrity.isDamaged { anomalies.refusedTruncations += 1 }
             return

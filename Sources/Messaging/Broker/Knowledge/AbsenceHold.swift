@@ -95,7 +95,8 @@ final class AbsenceHold {
     }
 
     /// Tells the hub when to start deferring clients' input: at once during a hold or before a restarted member's links
-    /// are up, and otherwise after `tickDeadline`, unless the node is the only member.
+    /// are up, and otherwise after `tickDeadline`, unless the node is the only member. The deadline covers a process
+    /// that wakes from a pause, and would otherwise read input before its next tick has begun a hold.
     private func updateHub() {
         let defersInput = isHolding || inTouchUntil == .zero && context.now < linksDueAt
         context.hub.defersInputAfter =

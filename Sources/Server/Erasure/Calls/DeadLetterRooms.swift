@@ -14,7 +14,8 @@ package struct DeadLetterRooms: Sendable {
     private let configured: Set<RoomName>
     /// Maps each Pusher app's `webhookRoom`, where its client events wait, to the app's `roomPrefix`.
     private let pusherRoomPrefixes: [RoomName: [UInt8]]
-    /// All rooms that get copies under this configuration, including those in which a PostgreSQL outbox reports rows.
+    /// All rooms that get copies under this configuration. Each PostgreSQL outbox adds two: one for rows that can never
+    /// be published (`failedRoom`), and one for rows that it skips as repeats after a migration (`migratedRoom`).
     let roomsWithCopies: Set<RoomName>
 
     package init(_ configuration: ClusterConfiguration) {
@@ -105,8 +106,9 @@ extension ErasureAnswer.Letter {
         else { return nil }
         let hasForm: Bool = ["attempts", "cause", "pub"].allSatisfy { (name: String) -> Bool in letter.has(name) }
         guard isInLetterRoom || hasForm && body.sender == nil else { return nil }
-        // Keep a dead letter that only reports a removal: it has no content to erase. Erasure itself replaces messages
-        // with such removals, and the letter's reader still has to learn that the message is gone.
+        // Return nil for a dead letter that only reports a removal, so that erasure leaves the letter in its room. The
+        // letter has no content to erase, and its reader still has to learn that the message is gone. Erasure itself
+        // replaces messages with such removals.
         let copy: JSONMembers = letter.object("pub") ?? letter
         let isRemoval: Bool = copy.isTrue("removed") || copy.object("change")?.string("kind") == "remove"
         let hasContent: Bool = ["data", "b64data", "info"].contains { (name: String) -> Bool in copy.has(name) }

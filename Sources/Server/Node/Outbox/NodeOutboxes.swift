@@ -10,6 +10,7 @@ import Rooms
 final class NodeOutboxes: Sendable {
     private let node: NodeRuntime
     private let shards: BrokerShards
+    /// Lets an outbox query other nodes (`OutboxOwnerCheck`). Nil on a standalone node.
     private let relay: AdminRelay?
     /// Nil once the node has stopped.
     private let running = Lock<[NodeOutbox]?>([])
@@ -23,6 +24,7 @@ final class NodeOutboxes: Sendable {
         // The temporary node that `vencejo restore` starts on a backup must not consume the table's rows.
         guard !node.setup.isBackupViewer else { return }
         adopt(node.configuration.postgresOutboxes)
+        // A reload calls the outer closure to prepare, and the inner one to put the new configuration into effect.
         node.setup.live.follow { [self] running, _ in { self.adopt(running.postgresOutboxes) } }
     }
 

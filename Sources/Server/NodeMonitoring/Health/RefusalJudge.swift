@@ -53,6 +53,7 @@ package struct RefusalJudge {
 
     package struct Trouble: Equatable {
         package let reason: Reason
+        /// The refusals for this reason, as a percentage of the recent attempts.
         let percent: UInt64
         /// The settings for this reason in which the node differs from most others.
         let differences: [String]
@@ -68,6 +69,7 @@ package struct RefusalJudge {
     /// includes plain HTTP connections.
     private static let fewConnections = 5
 
+    /// The counts of the last `OutcomeJudge.window`.
     let recent: Outcomes
     /// The settings in which the node differs from most others.
     var differences: [String] = []

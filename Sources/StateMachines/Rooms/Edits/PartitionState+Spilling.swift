@@ -2,6 +2,10 @@ import Primitives
 
 /// Moves folded messages between memory and the log. The owner proposes each step, so replicas need not agree on how
 /// much memory they have. Since feature level 6.
+///
+/// A *folded* message is a message of an editable room with its changes applied (`FoldedMessage`). It is *spilled* if
+/// its body has moved to the log. A message is *not folded yet* if a `FoldReplay` still has to build it from the room's
+/// history, for example because it was published before the room became editable.
 extension PartitionState {
     /// Whether the partition's format allows spilling. If not, folded messages that do not fit into memory are dropped.
     package var canSpill: Bool { format >= PartitionFormat.spill }

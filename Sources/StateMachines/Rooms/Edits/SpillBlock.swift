@@ -10,7 +10,7 @@ struct SpillBlock: Sendable {
     private(set) var base: FoldedMessage.Base
     /// The messages' metadata, encoded by `FoldedMessage.pack`, in the order of their versions.
     private var packed: [UInt8]
-    /// The number of messages that were never changed.
+    /// The number of messages that were never changed. A read in offset order skips blocks that have none.
     private(set) var unchanged: Int
 
     /// - Parameter messages: at least one, in the order of their versions, with their bodies in `entry`.

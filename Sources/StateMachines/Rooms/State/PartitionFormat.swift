@@ -24,7 +24,8 @@ package enum PartitionFormat {
     static let erasure: UInt8 = 9
     /// From this format on, the state has an `OutboxLedger`. A partition adopts it with its first `OutboxStamp`.
     static let outbox: UInt8 = 10
-    /// From this format on, that ledger has `OutboxCreation`s. A partition adopts it with the first of them.
+    /// From this format on, the `OutboxLedger` records when rows were created (`OutboxCreation`), to recognize them
+    /// after a migration of their table. A partition adopts the format with the first such record.
     static let outboxCreation: UInt8 = 11
     /// From this format on, folded messages record whether the sender or a backend changed them. A partition adopts it
     /// with the first change that names its editor.
