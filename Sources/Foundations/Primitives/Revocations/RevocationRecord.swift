@@ -1,8 +1,10 @@
 /// Revokes a user's tokens.
 package struct RevocationRecord: Equatable, Sendable {
-    /// The time of the revocation, in milliseconds since 1970. Tokens that were issued up to this time are revoked.
+    /// Tokens that were issued up to this time are revoked. In milliseconds since 1970. It is normally the time of the
+    /// revocation, but is raised to cover a token from an issuer whose clock is ahead.
     package let since: Timestamp
-    /// By this time they have all expired, and the record may be removed.
+    /// When the record may be removed: `since` plus the period of `vencejo revoke --for`. A revoked token that has not
+    /// expired by then works again.
     package let until: Timestamp
 
     package init(since: Timestamp, until: Timestamp) { (self.since, self.until) = (since, until) }

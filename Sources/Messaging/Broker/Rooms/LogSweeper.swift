@@ -18,7 +18,8 @@ final class LogSweeper {
         context = owner.context
     }
 
-    /// Begins a sweep if one is due.
+    /// Begins a sweep if one is due. `settings.cleanup` is an interval: expired data should leave the disk within a few
+    /// times that long.
     func tick() {
         guard sweep.end == nil, !rewriteForErasures() else { return }
         let cleanup = context.settings.cleanup
@@ -109,6 +110,7 @@ final class LogSweeper {
             sweep.finish(isWhole: false)
             return 0
         }
+        // `part.visits` counts the messages that the sweep has examined.
         var part = begun
         var bytes = 0
         var isFull: Bool {
@@ -131,6 +133,7 @@ final class LogSweeper {
         // Skipping a message is much cheaper than publishing it.
         var units = (part.visits - begun.visits + WorkBudget.units(bytes: bytes)) / 4
         if isFull || part.index > end {
+            // Relocations are new spill records, for the spilled messages in these entries that are still needed.
             for record in part.takeRelocations() { owner.folds.write(record, as: nil) }
             owner.gather(capacity: part.bytes) { part.write(into: &$0, owner.state) }
             units += part.roomCount

@@ -49,7 +49,7 @@ package struct ErasureClient: Sendable {
     /// The latest of the times that the nodes reported in the last `survey`.
     package var time: Timestamp { reports.compactMap { $0.status?.time }.max() ?? WallClock.now() }
 
-    /// Only the replicas of a standby report `completeUntil`.
+    /// Only the replicas of a standby report `completeUntil`, the time up to which they have copied the primary.
     package var isStandby: Bool {
         reports.compactMap(\.status).flatMap(\.replicas).contains { $0.completeUntil != nil }
     }
@@ -148,6 +148,11 @@ package struct ErasureClient: Sendable {
     /// Sends each request to its node. A request asks a replica to *purge* log files that may still hold an erased
     /// message: to save a snapshot, and delete the older files (`LogPurge`). Returns an obstacle for each node that has
     /// failed to accept a request.
+    ///
+    /// A key partition's log holds such a message if, for example, a script has published it. The partition numbers the
+    /// messages that it publishes, and `messages` is the number of the last one to purge. `erasures` is how many
+    /// erasures the cluster has had, which the replica reports back once it is done. With `messages` 0, the request is
+    /// instead for the *former log*, from before the replica's state was replaced (`FormerLogProgress`).
     func send(_ requests: [KeyPurgeWatch.Request]) async -> [ErasureObstacle] {
         let failures: [Report] = await askEach { transport, node in
             var report = Report(node: node)
@@ -182,6 +187,7 @@ package struct ErasureClient: Sendable {
 
     /// Returns a partition's erasures, or nil if it is known to have none.
     package func ledger(of partition: PartitionID) async throws -> ErasureLedger? {
+        // While a member's version has no erasure, the feature level is too low for anything to have been erased.
         guard !reports.contains(where: { $0.isTooOld }) else { return nil }
         guard partitions != nil else { throw ErasureFailure("no node says what was erased: \(failures)") }
         let number = Int(partition.rawValue)

@@ -36,7 +36,9 @@ final class EdgeSettings: Sendable {
 
     /// Does the work of a reload that can fail, and returns the closure that puts the new settings into effect.
     private func prepare(_ running: ClusterConfiguration) throws -> @Sendable () -> Void {
+        // A reload may add the first hook, which needs libcurl. Nil is the logger, so proxies are not logged.
         try running.prepareHTTPClients(nil)
+        // It may also add the first rooms of the class `retained`, which need their own audit file.
         try setup.audit.openRooms(for: running)
         let quotas = setup.quotas(under: running)
         var gateway = GatewayConfiguration(running, setup, quotas)

@@ -143,6 +143,7 @@ struct SettingsReview {
         let usesDeltas =
             membership.wantsDeltas || (session.extras.outputStamp as? DeltaStamp)?.covers(membership.room) == true
         // `presence.answers` means that presence queries are enabled, and `announces` that joins and leaves are sent.
+        // `map` is `.keys` for a map subscription, which follows the table of a keyed room.
         let losesFeature =
             usesDeltas && !new.hasDeltas || membership.map == .keys && old.isKeyed && !new.isKeyed
             || membership.followsMembers && old.presence.answers && !new.presence.answers
@@ -180,6 +181,7 @@ struct SettingsReview {
             }
         }
         guard !changed.isEmpty || !ending.isEmpty else { return }
+        // The namespaces of the session's rooms determine which connection quotas it counts towards, and its heartbeat.
         session.connection.renewPermits(for: session.memberships)
         session.heartbeat.chooseProfile()
         for (row, old) in changed { update(row, of: session, from: old) }
@@ -188,6 +190,7 @@ struct SettingsReview {
 
     /// Adapts a subscription that stays to the new rules of its namespace. `row` is an index in `session.memberships`.
     private func update(_ row: Int, of session: ClientSession, from old: NamespaceRules) {
+        // Writes a join or a leave to the lifecycle room, if the reload has turned those events on or off.
         session.reportIfWanted(row)
         let membership = session.memberships[row]
         let before = old.presence
@@ -206,6 +209,8 @@ struct SettingsReview {
         session.close(disconnect)
     }
 
+    /// Ends a subscription whose verdict is `.expel` or `.renew`. The protocol's `dismiss` ends it for good, whereas
+    /// its `expel` with `.insufficientState` makes the client subscribe again.
     private func end(_ membership: ClientSession.Membership, of session: ClientSession, _ verdict: Verdict) {
         session.excuseAttempt(in: membership.room)
         if case .expel(let action, let reason) = verdict {
