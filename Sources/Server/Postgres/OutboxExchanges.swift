@@ -24,7 +24,7 @@ package struct OutboxExchanges {
     private var seesSessions: Bool?
     /// Whether the database role may read the table's system columns, such as `xmin`. Nil until the database has been
     /// asked, and again after a failed exchange. Those columns show whether a row was written after the table was last
-    /// altered, in which case no migration has moved its `created_at` (`OutboxCreation.hasOriginalTime`).
+    /// altered (`OutboxCreation.isNewerThanSchema`).
     private var seesSystemColumns: Bool?
     /// Whether a DELETE has ever reported a deleted row. Until then, the reported count is not trusted: a rule or a
     /// trigger can make a DELETE that works report no rows.
@@ -126,7 +126,7 @@ package struct OutboxExchanges {
         let method = UInt64(CRC32C.checksum(Array(row.method.utf8)))
         let fingerprint = row.isTruncated ? nil : JSONFingerprint.of(row.payload).map { $0 &+ method }
         row.creation?.fingerprint = fingerprint
-        row.creation?.hasOriginalTime = String(cString: values[8]) == "t"
+        row.creation?.isNewerThanSchema = String(cString: values[8]) == "t"
         return row
     }
 }

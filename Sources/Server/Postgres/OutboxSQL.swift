@@ -116,14 +116,14 @@ package struct OutboxSQL: Sendable {
         """
     }
 
-    /// Whether the row `t` was inserted after its table was last altered. A migration that moves times first rewrites
+    /// Whether the row `t` was written after its table was last altered. A migration that moves times first rewrites
     /// all rows, and then updates the catalog, so such a row is one that is newer than the catalog's rows. Within a
     /// transaction, `cmin` tells the order, unless a failed deletion has overwritten it.
     ///
     /// A savepoint has a higher transaction ID than its transaction. If the rewrite is in a savepoint, a later `GRANT`
     /// of the same transaction therefore makes the row in `pg_class` look older. The TOAST table's row in `pg_depend`
     /// is immune to that, because only a rewrite writes it.
-    private static let hasOriginalTime = """
+    private static let isNewerThanSchema = """
         NOT EXISTS (
             SELECT FROM (
                 SELECT c.xmin AS xid, c.cmin AS command FROM pg_class AS c WHERE c.oid = t.tableoid
@@ -277,7 +277,7 @@ package struct OutboxSQL: Sendable {
         let isReadable = "NOT (\(isOversized) OR \(isListed("untranslatable")))"
         return """
             WITH RECURSIVE "outbox.page"
-                (n, total, id, is_cut, digest, method, payload, age, created, is_readable, is_original) AS (
+                (n, total, id, is_cut, digest, method, payload, age, created, is_readable, is_newer) AS (
                 SELECT 0, 0::bigint, (SELECT id::bigint FROM \(table) AS t ORDER BY t.id LIMIT 1),
                     false, ''::bytea, ''::bytea, ''::bytea, 0::bigint, 0::bigint, false, false
                 UNION ALL
@@ -291,13 +291,13 @@ package struct OutboxSQL: Sendable {
                             payload, greatest(\(request.fetchedBytes), length(payload) - \(OutboxRow.tailBytes)) + 1
                         ) AS payload,
                         (1000 * least(1e12, greatest(0, extract(epoch FROM now()) - seconds)))::bigint,
-                        (1e6 * least(1e12, greatest(-1e12, seconds_as_utc)))::bigint, is_readable, is_original
+                        (1e6 * least(1e12, greatest(-1e12, seconds_as_utc)))::bigint, is_readable, is_newer
                     FROM (
                         SELECT t.id, t.created_at, extract(epoch FROM t.created_at::timestamptz) AS seconds,
                             CASE WHEN pg_typeof(t.created_at) = 'timestamp'::regtype
                                 THEN extract(epoch FROM t.created_at::timestamp)
                                 ELSE extract(epoch FROM t.created_at::timestamptz) END AS seconds_as_utc,
-                            \(options.readsSystemColumns ? OutboxSQL.hasOriginalTime : "false") AS is_original,
+                            \(options.readsSystemColumns ? OutboxSQL.isNewerThanSchema : "false") AS is_newer,
                             \(isReadable) AS is_readable, \(isOversized) AS is_oversized,
                             \(OutboxSQL.bytes("t.method", if: isReadable)) AS method,
                             CASE WHEN \(isOversized) THEN ''
@@ -308,7 +308,7 @@ package struct OutboxSQL: Sendable {
                 ) AS next
                 WHERE n < \(request.limit) AND (n = 0 OR total <= \(request.bytes))
             )
-            SELECT id, is_cut, digest, method, payload, age, created, is_readable, is_original FROM "outbox.page"
+            SELECT id, is_cut, digest, method, payload, age, created, is_readable, is_newer FROM "outbox.page"
             WHERE n <= 1 OR total <= \(request.bytes) ORDER BY n;
             """
     }
@@ -333,7 +333,8 @@ package struct OutboxSQL: Sendable {
     private var sequence: String {
         """
         SELECT min((
-            SELECT ROW(seqtypid, seqstart, seqincrement, seqmax, seqmin, seqcache, seqcycle)
+            SELECT ROW(seqtypid, seqstart, seqincrement, seqmax, seqmin, seqcache, seqcycle)::text
+                    || (SELECT relpersistence::text FROM pg_class WHERE oid = seqrelid)
                 || ':'::text || pg_relation_filenode(seqrelid) || ':'::text || EXISTS (
                     SELECT FROM pg_class AS toast
                     WHERE toast.oid = (SELECT reltoastrelid FROM pg_class WHERE oid = owned.refobjid)

@@ -199,18 +199,33 @@ def reused_id_after_setval(shop: Shop) -> None:
 
 
 def migration_in_a_savepoint(shop: Shop) -> None:
-    """The rewritten row has a higher transaction ID than the GRANT, although it is older."""
+    """The rewritten row has a higher transaction ID than the GRANT, although it is older.
+
+    The sequence is restarted too, because only then does the row's age matter.
+    """
     shop.open()
     shop.refuse_deletes()
     shop.commit("orders", 1)
     shop.await_messages("orders", [1])
     shop.kill()
-    shop.sql("DROP TRIGGER refuse ON vencejo_outbox")
+    shop.sql("DROP TRIGGER refuse ON vencejo_outbox; ALTER SEQUENCE vencejo_outbox_id_seq RESTART 100")
     grant = "GRANT SELECT, SELECT (created_at) ON vencejo_outbox TO PUBLIC"
     shop.sql(f"BEGIN; SAVEPOINT step; {MIGRATIONS[0]}; RELEASE step; {grant}; COMMIT")
     shop.start()
     shop.await_empty()
-    same((messages(shop, "orders"), messages(shop, FAILED), len(messages(shop, MIGRATED))), ([1], [], 1))
+    same((messages(shop, "orders"), len(messages(shop, FAILED))), ([1], 1))
+
+
+def backfill_after_a_migration(shop: Shop) -> None:
+    """An UPDATE makes the row newer than the migration, as an INSERT would."""
+    shop.open()
+    allow_deletes = shop.refuse_deletes()
+    shop.commit("orders", 1)
+    shop.await_messages("orders", [1])
+    shop.sql(f"ALTER TABLE vencejo_outbox SET UNLOGGED; {MIGRATIONS[0]}; UPDATE vencejo_outbox SET partition = 1")
+    allow_deletes()
+    shop.await_empty()
+    same(messages(shop, "orders"), [1])
 
 
 def shifted_time_behind_a_view(shop: Shop) -> None:
@@ -349,6 +364,7 @@ DRILLS = [
     rewritten_sequence,
     reused_id_after_setval,
     migration_in_a_savepoint,
+    backfill_after_a_migration,
     shifted_time_behind_a_view,
     restarted_identity_within_a_second,
     advised_migration,

@@ -143,17 +143,20 @@ extension Partition {
     }
 
     @Test(arguments: [0, 3_600_000_000] as [Int64])
-    func `a row that was inserted after a migration is an earlier one only if their times are equal`(shift: Int64)
+    func `a row that was inserted after a migration and a restart is new unless the times are equal`(shift: Int64)
         throws
     {
         var partition = try Partition(tail: 0)
         try partition.claim(1)
         var creation = OutboxCreation(microseconds: 1_000_000, columns: OutboxColumns(table: 1, types: 1, revision: 1))
         _ = try partition.step(1, row: 1, batch: 1, creation: creation)
+        let before = creation
         creation.columns.types = 2
         creation.columns.createdAtVersion = 1
         creation.microseconds += shift
-        creation.hasOriginalTime = true
+        creation.isNewerThanSchema = true
+        #expect(creation.mayBeMigration(of: before), "without a restart, the row may have been updated")
+        creation.columns.sequenceFile = 1
         _ = try partition.step(1, row: 1, digest: 9, batch: 2, creation: creation)
         #expect(try partition.read("a", from: 1).count == (shift == 0 ? 1 : 2))
     }

@@ -29,7 +29,8 @@ package struct OutboxColumns: Equatable, Sendable {
 
     /// Whether the sequence may have been restarted or restored, so that IDs may be in use again. PostgreSQL then gives
     /// the sequence a new data file. A change of the sequence's options does that too, so a new file counts only if
-    /// the options are the same. `SET LOGGED` still looks like a restart, so this is no proof that a row is new.
+    /// the options are the same. `SET UNLOGGED` followed by `SET LOGGED` still looks like a restart, so this is no
+    /// proof that a row is new.
     func mayHaveRestartedIDs(since earlier: OutboxColumns) -> Bool {
         sequenceOptions == earlier.sequenceOptions && sequenceFile != earlier.sequenceFile
     }
@@ -62,8 +63,8 @@ package struct OutboxCreation: Equatable, Sendable {
     package var step: UInt64 = 0
     /// The row was inserted after its `OutboxReader` had found the table empty, so no earlier reader has published it.
     package var isNew = false
-    /// The row was inserted after its table was last altered, so no migration has moved its time.
-    package var hasOriginalTime = false
+    /// The row was inserted or updated after its table was last altered.
+    package var isNewerThanSchema = false
 
     package init(microseconds: Int64, columns: OutboxColumns) {
         self.microseconds = microseconds
@@ -83,7 +84,9 @@ package struct OutboxCreation: Equatable, Sendable {
         let new = columns
         guard old.types != new.types || old.table == new.table && old.revision != new.revision else { return false }
         if let fingerprint, let other = earlier.fingerprint, fingerprint != other { return false }
-        guard old.createdAtVersion != new.createdAtVersion, !hasOriginalTime, !new.wasTruncated(since: old) else {
+        // An `UPDATE` makes a migrated row newer than the schema too, so that alone does not show a new row.
+        let isReplaced = new.wasTruncated(since: old) || isNewerThanSchema && new.mayHaveRestartedIDs(since: old)
+        guard old.createdAtVersion != new.createdAtVersion, !isReplaced else {
             return microseconds == earlier.microseconds
         }
         let shift = (microseconds &- earlier.microseconds).magnitude
@@ -132,7 +135,7 @@ package struct OutboxCreation: Equatable, Sendable {
         writer.write(columns.createdAtVersion)
         writer.writeVarints(UInt64(columns.sequenceOptions), UInt64(columns.sequenceFile))
         writer.write(fingerprint ?? 0)
-        writer.write(UInt8(isNew ? 1 : 0) | (hasOriginalTime ? 2 : 0) | (columns.isSequenceFromTruncate ? 4 : 0))
+        writer.write(UInt8(isNew ? 1 : 0) | (isNewerThanSchema ? 2 : 0) | (columns.isSequenceFromTruncate ? 4 : 0))
     }
 
     init(from reader: inout ByteReader) throws(DecodeError) {
@@ -150,7 +153,7 @@ package struct OutboxCreation: Equatable, Sendable {
         fingerprint = number == 0 ? nil : number
         let flags = try reader.readByte()
         isNew = flags & 1 != 0
-        hasOriginalTime = flags & 2 != 0
+        isNewerThanSchema = flags & 2 != 0
         columns.isSequenceFromTruncate = flags & 4 != 0
     }
 }

@@ -33,7 +33,12 @@ extension RealProcesses {
                 "shifted_whole_seconds",
                 "unlogged_partition"
             )
-            try await run("rewritten_sequence", "reused_id_after_setval", "advised_migration")
+            try await run(
+                "rewritten_sequence",
+                "reused_id_after_setval",
+                "advised_migration",
+                "backfill_after_a_migration"
+            )
             try await run(
                 "migration_in_a_savepoint",
                 "shifted_time_behind_a_view",
