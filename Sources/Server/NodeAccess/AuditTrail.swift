@@ -46,7 +46,7 @@ package final class AuditTrail: Sendable {
             logger.error("denials are not audited: \(error); create the file, or set admin.audit_denials = false")
         }
         self.denials = denials
-        try openRooms(for: configuration)
+        try openRoomsLog(for: configuration)
     }
 
     /// Records who publishes to and reads `retained` rooms.
@@ -55,7 +55,7 @@ package final class AuditTrail: Sendable {
 
     /// Opens `rooms` if it is not open yet, and `configuration` has retained rooms to audit. Reloads call this too,
     /// because they can add the first namespace with retained rooms.
-    package func openRooms(for configuration: ClusterConfiguration) throws(NodeError) {
+    package func openRoomsLog(for configuration: ClusterConfiguration) throws(NodeError) {
         guard configuration.auditsRooms, rooms == nil else { return }
         let log = try open(".rooms", false)
         openedRooms.withLock { $0 = $0 ?? log }

@@ -7,7 +7,7 @@ import Primitives
 /// the target resets. After a restart, the export compares the target's keys with these digests instead.
 package struct CopiedKeys {
     /// The digests of a key and its value: either as the export writes it, or as it was found on the target.
-    package struct Change {
+    package struct KeyDigest {
         /// A hash of the key's name and database.
         fileprivate let name: UInt64
         /// Nil if the key does not exist.
@@ -18,19 +18,19 @@ package struct CopiedKeys {
     /// more changes behind than this, the export cannot check the target, and stops.
     private static let historyMax = 1_000_000
 
-    /// By `Change.name`.
+    /// By `KeyDigest.name`.
     private var values: [UInt64: CopiedValue] = [:]
     /// An undo log for `rewind`: the value before each recent change, and the number of the change's batch of writes.
-    private var history: Deque<(number: Int, former: Change)> = []
+    private var history: Deque<(number: Int, former: KeyDigest)> = []
     /// The number of the newest batch of which some changes have been dropped from `history`.
     private var forgotten = 0
 
     package init() {}
 
     /// Records the changes of batch `number`, which the target has confirmed.
-    package mutating func apply(_ changes: [Change], number: Int) {
+    package mutating func apply(_ changes: [KeyDigest], number: Int) {
         for change in changes {
-            history.append((number, Change(name: change.name, value: values[change.name])))
+            history.append((number, KeyDigest(name: change.name, value: values[change.name])))
             values[change.name] = change.value
         }
         while history.count > CopiedKeys.historyMax { forgotten = history.removeFirst().number }
@@ -48,20 +48,20 @@ package struct CopiedKeys {
 
     /// Whether the export has written this key with this value. Ignores hash fields that have expired by `time`, in
     /// milliseconds since 1970.
-    package func contains(_ key: Change, at time: Int64) -> Bool {
+    package func contains(_ key: KeyDigest, at time: Int64) -> Bool {
         guard let found = key.value, let written = values[key.name] else { return false }
         return written.matches(found, at: time)
     }
 
     /// Forgets a key. To check a restarted target, `FollowTarget` removes each key that it finds there from a copy of
     /// these digests. The keys that remain in the copy are missing from the target.
-    package mutating func remove(_ key: Change) { values[key.name] = nil }
+    package mutating func remove(_ key: KeyDigest) { values[key.name] = nil }
 
     /// Whether all remaining keys have expired by `time`, which explains why the target lacks them.
     package func haveAllExpired(at time: Int64) -> Bool { values.values.allSatisfy { $0.hasExpired(at: time) } }
 }
 
-extension CopiedKeys.Change {
+extension CopiedKeys.KeyDigest {
     /// - Parameter deadline: in milliseconds since 1970, or nil for none.
     package init(_ key: [UInt8], in database: Int, dump: [UInt8]?, deadline: Int64?) {
         name = CopiedValue.hash([key, Decimal.bytes(of: Int64(database))])

@@ -30,7 +30,7 @@ package struct GuardedWrites {
     package static let conflict = "WRITTEN"
 
     /// The digests of this batch's writes. `CopiedKeys` collects them, to check the target's keys after a restart.
-    package private(set) var changes: [CopiedKeys.Change] = []
+    package private(set) var changes: [CopiedKeys.KeyDigest] = []
     /// The commands as the script reads them: each is its number of words, followed by the words.
     private var arguments: [[UInt8]] = []
     /// The database that the commands so far leave selected.
@@ -42,7 +42,7 @@ package struct GuardedWrites {
     ///
     /// - Parameter deadline: when the key expires, in milliseconds since 1970, or nil for never.
     package mutating func set(_ key: [UInt8], in database: Int, to dump: [UInt8]?, deadline: Int64?) {
-        changes.append(CopiedKeys.Change(key, in: database, dump: dump, deadline: deadline))
+        changes.append(CopiedKeys.KeyDigest(key, in: database, dump: dump, deadline: deadline))
         if exchange(&self.database, with: database) != database { add("SELECT", [Decimal.bytes(of: Int64(database))]) }
         guard let dump else { return add("UNLINK", [key]) }
         guard dump.first == RDBLayout.expiringHash else {

@@ -35,11 +35,11 @@ extension ClientSession {
     final func arrive(in row: Int) {
         guard memberships[row].stay == .none else { return }
         memberships[row].stay = .arrived
-        if isReported { reportIfWanted(row) }
+        if isReported { updateLifecycleReport(row) }
     }
 
     /// Begins or ends the visit in the lifecycle room, as the room's namespace says.
-    final func reportIfWanted(_ row: Int) {
+    final func updateLifecycleReport(_ row: Int) {
         let stay = memberships[row].stay
         let isWanted = edge.namespaces[memberships[row].namespace].reportsMembers
         guard isReported, stay != .none, isWanted != stay.contains(.reported) else { return }

@@ -128,7 +128,7 @@ package struct RaftLog: Sendable {
 
     /// Whether the leader has other entries than those that this log has committed. That happens if the voters' disks
     /// were restored to an earlier time than this one.
-    func hasCommitted(otherThan request: AppendRequest) -> Bool {
+    func committedEntriesConflict(with request: AppendRequest) -> Bool {
         guard request.previousIndex <= commit else { return false }
         // If two logs agree on an entry, they agree on all before it.
         let index = min(request.lastIndex, commit)

@@ -40,7 +40,7 @@ struct Follower: Sendable {
         }
         // Ignore a request that contradicts entries which this replica has committed. That can happen if the voters'
         // disks were restored to an earlier time.
-        if log.hasCommitted(otherThan: request) {
+        if log.committedEntriesConflict(with: request) {
             if !integrity.isDamaged { anomalies.refusedTruncations += 1 }
             return
         }

@@ -14,7 +14,7 @@ struct Departure {
     /// After this time, a busy connection is closed between two commands.
     private var deadline: Instant
     private var lastBusy = Instant.zero
-    /// Identifies the last blocked command for which `endsWait` has returned true.
+    /// Identifies the last blocked command for which `shouldUnblock` has returned true.
     private var endedTicket: UInt64?
 
     init(at now: Instant, within timeout: Interval) { deadline = now + min(timeout, Departure.timeoutMax) }
@@ -33,5 +33,5 @@ struct Departure {
 
     /// Whether the caller should unblock the blocked command that `ticket` identifies. True only the first time for
     /// each command.
-    mutating func endsWait(_ ticket: UInt64) -> Bool { exchange(&endedTicket, with: ticket) != ticket }
+    mutating func shouldUnblock(_ ticket: UInt64) -> Bool { exchange(&endedTicket, with: ticket) != ticket }
 }

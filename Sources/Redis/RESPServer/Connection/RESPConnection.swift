@@ -379,7 +379,7 @@ final class RESPConnection: ByteStreamHandler {
     /// A blocked client could wait forever, so its wait is ended. The owner decides whether a push or this came first,
     /// so nothing that was popped is lost.
     private func endWait() {
-        guard let ticket = pipeline.ticket, departure?.endsWait(ticket.number) == true else { return }
+        guard let ticket = pipeline.ticket, departure?.shouldUnblock(ticket.number) == true else { return }
         unblock(ticket, error: RESPConnection.drainError)
     }
 

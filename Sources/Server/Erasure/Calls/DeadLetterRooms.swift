@@ -72,7 +72,7 @@ package struct DeadLetterRooms: Sendable {
             return ErasureAnswer.Letter(offset: publication.offset, timestamp: time, outline: "{}", event: event)
         }
         guard var letter = ErasureAnswer.Letter(publication, isInLetterRoom: contains(room)) else { return nil }
-        if let origin = members.text("channel"), let prefix = pusherRoomPrefixes[RoomName(origin)],
+        if let sourceRoom = members.text("channel"), let prefix = pusherRoomPrefixes[RoomName(sourceRoom)],
             let data = members.object("data")
         {
             // The row key of a webhook's dead letter begins with the time of its message.

@@ -39,7 +39,7 @@ final class EdgeSettings: Sendable {
         // A reload may add the first hook, which needs libcurl. Nil is the logger, so proxies are not logged.
         try running.prepareHTTPClients(nil)
         // It may also add the first rooms of the class `retained`, which need their own audit file.
-        try setup.audit.openRooms(for: running)
+        try setup.audit.openRoomsLog(for: running)
         let quotas = setup.quotas(under: running)
         var gateway = GatewayConfiguration(running, setup, quotas)
         gateway.publishQuota = UserRates(running)

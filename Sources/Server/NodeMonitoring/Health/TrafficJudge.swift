@@ -44,10 +44,10 @@ package struct TrafficJudge: Sendable {
     /// Traffic is steady if it has stayed within a factor of 1.5 for this many minutes. Only steady traffic is
     /// reported when it falls, so that a short job does not count as an outage when it ends.
     private static let steadyMinutes = 3
-    /// How long samples are kept. In seconds, like `patience` and all uptimes.
-    private static let memory = 8 * 60
+    /// How long samples are kept. In seconds, like `reportLifetime` and all uptimes.
+    private static let sampleLifetime = 8 * 60
     /// A change is no longer reported after this time, because the new level then counts as the usual one.
-    private static let patience = 15 * 60
+    private static let reportLifetime = 15 * 60
     /// The most changes that each of `metrics` reports. A backend that stops can change many figures at once.
     private static let reportedMax = 8
 
@@ -79,9 +79,9 @@ package struct TrafficJudge: Sendable {
         // Starts over after a drain or a change of owners, because both move traffic between nodes without any fault.
         if !isReady || wasReset == true || owned != ownerships { self = TrafficJudge() }
         ownerships = owned
-        samples.removeAll { $0.uptime < uptime - TrafficJudge.memory }
+        samples.removeAll { $0.uptime < uptime - TrafficJudge.sampleLifetime }
         samples.append((uptime, values))
-        let minutes = stride(from: uptime, to: uptime - TrafficJudge.memory, by: -60).compactMap(levels)
+        let minutes = stride(from: uptime, to: uptime - TrafficJudge.sampleLifetime, by: -60).compactMap(levels)
         for series in Set(minutes.flatMap(\.keys)).union(open.keys) {
             open[series] = change(of: series, minutes.map { $0[series] ?? 0 }, at: uptime)
         }
@@ -96,7 +96,7 @@ package struct TrafficJudge: Sendable {
         if var known = open[series] {
             let isBack = known.isFall ? current * 2 >= known.usual : current <= max(known.usual * 2, 1)
             known.current = current
-            return isBack || uptime - known.since > TrafficJudge.patience ? nil : known
+            return isBack || uptime - known.since > TrafficJudge.reportLifetime ? nil : known
         }
         let periods: [(low: Double, high: Double)] = levels.indices.dropFirst().compactMap { start in
             let period = levels[start...].prefix(TrafficJudge.steadyMinutes).sorted()

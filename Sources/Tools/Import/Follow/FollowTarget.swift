@@ -20,7 +20,7 @@ final class FollowTarget {
     /// The number of the last batch of writes that was sent. Batches are numbered from 1.
     private var sent = 0
     /// The changes of the last batch, until the server confirms them.
-    private var unconfirmed: [CopiedKeys.Change] = []
+    private var unconfirmed: [CopiedKeys.KeyDigest] = []
 
     /// Connects, checks that the server can be a target, and stores the record.
     ///
@@ -84,7 +84,7 @@ final class FollowTarget {
                 cursor = page.next
                 let (keys, time) = (try client.dumps(of: page.keys, in: database), try readTime())
                 for (key, dump, deadline) in keys where dump != nil {
-                    let found = CopiedKeys.Change(key, in: database, dump: dump, deadline: deadline)
+                    let found = CopiedKeys.KeyDigest(key, in: database, dump: dump, deadline: deadline)
                     guard copied.contains(found, at: time) else { return false }
                     missing.remove(found)
                 }

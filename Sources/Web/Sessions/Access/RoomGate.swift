@@ -223,7 +223,7 @@ final class RoomGate {
 
     /// Refuses a client's message that looks like a change, in any room: `/ws` does not say where a payload is from.
     @inline(__always)
-    func checkMarks(of message: PublishRequest, by identity: Identity) throws(RoomRefusal) {
+    func refuseImitation(of message: PublishRequest, by identity: Identity) throws(RoomRefusal) {
         guard context.namespaces.haveEdits, !identity.isBackend,
             MessageBody.imitatesChange(tags: message.tags, payload: message.data)
                 || OutgoingChange.hasDetails(in: message.tags)

@@ -123,7 +123,7 @@ struct SessionGate {
         decide(in: RoomName(message.channel), isRead: false, done) { answer in
             var (request, allowance) = (request(publishing: message), borrowAllowance())
             do throws(RoomRefusal) {
-                try edge.gate.checkMarks(of: message, by: session.identity)
+                try edge.gate.refuseImitation(of: message, by: session.identity)
                 let hook: HookEndpoint?
                 do {
                     defer { restore(allowance) }
@@ -147,7 +147,7 @@ struct SessionGate {
     }
 
     func admit(publishing message: PublishRequest) throws(RoomRefusal) -> RoomPass {
-        try edge.gate.checkMarks(of: message, by: session.identity)
+        try edge.gate.refuseImitation(of: message, by: session.identity)
         var allowance = borrowAllowance()
         defer { restore(allowance) }
         return try edge.gate.admit(request(publishing: message), &allowance)

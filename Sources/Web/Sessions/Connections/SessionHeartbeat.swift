@@ -48,11 +48,11 @@ struct SessionHeartbeat {
 
     /// The client has left a room of this namespace. Chooses again if the session was using that namespace's heartbeat.
     func left(namespace row: Int32) {
-        if edge.namespaces[row].heartbeat == profile { chooseProfile() }
+        if edge.namespaces[row].heartbeat == profile { chooseTightestProfile() }
     }
 
     /// Chooses the tightest heartbeat afresh, from the node's and those of the session's rooms.
-    func chooseProfile() {
+    func chooseTightestProfile() {
         session.heartbeatChoice.namespace = -1
         // `room` is -1 while a subscription is waiting for the broker's answer.
         for membership in session.memberships where membership.room >= 0 { joined(namespace: membership.namespace) }

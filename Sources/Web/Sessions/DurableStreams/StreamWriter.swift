@@ -88,7 +88,7 @@ final class StreamWriter {
             var publish = PublishRequest(channel: room.bytes, json: payload)
             publish.isBinary = !command.options.isJSON
             do throws(RoomRefusal) {
-                try edge.gate.checkMarks(of: publish, by: caller.identity)
+                try edge.gate.refuseImitation(of: publish, by: caller.identity)
             } catch {
                 StreamFailure(error).send(to: request)
                 return false

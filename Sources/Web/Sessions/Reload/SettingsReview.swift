@@ -183,7 +183,7 @@ struct SettingsReview {
         guard !changed.isEmpty || !ending.isEmpty else { return }
         // The namespaces of the session's rooms determine which connection quotas it counts towards, and its heartbeat.
         session.connection.renewPermits(for: session.memberships)
-        session.heartbeat.chooseProfile()
+        session.heartbeat.chooseTightestProfile()
         for (row, old) in changed { update(row, of: session, from: old) }
         for (membership, verdict) in ending where !session.hasEnded { end(membership, of: session, verdict) }
     }
@@ -191,7 +191,7 @@ struct SettingsReview {
     /// Adapts a subscription that stays to the new rules of its namespace. `row` is an index in `session.memberships`.
     private func update(_ row: Int, of session: ClientSession, from old: NamespaceRules) {
         // Writes a join or a leave to the lifecycle room, if the reload has turned those events on or off.
-        session.reportIfWanted(row)
+        session.updateLifecycleReport(row)
         let membership = session.memberships[row]
         let before = old.presence
         let now = namespaces[membership.namespace].presence

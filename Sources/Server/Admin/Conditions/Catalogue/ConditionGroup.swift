@@ -8,7 +8,7 @@ extension ConditionGroup {
     static var mebibyte: Double { 1_048_576.0 }
     /// The values of the label `holder` of `memory_held_bytes` whose growth raises an alert. Redis keys and recent
     /// messages are left out, because they are meant to grow until they reach their limits.
-    static var uncachedHolders: [String] {
+    static var alertingHolders: [String] {
         [
             "scheduled_messages", "keyed_rooms", "client_queues", "pending_requests", "mesh_queues",
         ]

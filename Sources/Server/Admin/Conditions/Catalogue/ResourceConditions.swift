@@ -65,7 +65,7 @@ enum ResourceConditions: ConditionGroup {
             "MemoryGrowing",
             .warning,
             "Memory on {node} is growing fast, held by {holder}",
-            when: .delta("memory_held_bytes", ["holder": uncachedHolders], window: 1800).above(32 * mebibyte)
+            when: .delta("memory_held_bytes", ["holder": alertingHolders], window: 1800).above(32 * mebibyte)
                 .above(.metric("process_resident_memory_bytes").times(0.15)),
             for: 120,
             run: "vencejo rooms --sort size"
