@@ -38,8 +38,8 @@ struct LookAhead {
     /// Schedules, begins or continues a pass, after a batch in which rows were held back. Returns true if the next read
     /// should skip those rows. If it returns false, call `endPass`.
     ///
-    /// - Parameter maySkip: true if the table may have more rows, and those are allowed to overtake the held rows. They
-    ///   are not if, for example, a request without a room is held back, because that holds back all later requests.
+    /// - Parameter maySkip: true if the table may have more rows, and those may overtake the held rows. For example,
+    ///   it is false while a `disconnect` is held back. That call names no room, so all later rows must wait for it.
     mutating func advance(past batch: OutboxBatch, maySkip: Bool, at now: Instant) -> Bool {
         assert(batch.delay != nil, "only rows that are held back are skipped")
         var pass: Pass

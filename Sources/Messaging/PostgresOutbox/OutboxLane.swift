@@ -49,7 +49,7 @@ struct OutboxLane {
     /// have timed out are still queued, so repeating all of them would keep a slow partition overloaded forever.
     private var stepLimit = UInt64(UInt32.max)
     /// The number of the batch that follows a refusal for a full disk. That batch sends only steps that free space,
-    /// which would otherwise wait forever behind the refused step.
+    /// such as `history_remove`, which would otherwise wait forever behind the refused step.
     private var removalBatch: UInt64?
     private var receipts = Receipts.unknown
     private var standby = StandbyWait.copied

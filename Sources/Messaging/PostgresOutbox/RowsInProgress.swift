@@ -18,13 +18,19 @@ struct RowsInProgress {
     private var entries: [Int64: Entry] = [:]
 
     /// Returns what has been done for the row so far, and remembers the row's current key and creation.
+    ///
+    /// A row keeps the progress of the known row with its ID in two cases: it is unchanged and unfinished, or it is a
+    /// migration of the known row and not ambiguous. Any other row starts from the beginning.
     mutating func progress(of row: OutboxRow) -> OutboxBatch.Progress {
         var progress = OutboxBatch.Progress()
         if let known = entries[row.key.id] {
             let isMigrated = known.creation.flatMap { row.creation?.mayBeMigration(of: $0) } ?? false
             if isMigrated ? !isAmbiguous(row) : known.key == row.key && !known.progress.isDone {
                 progress = known.progress
+                // The row was finished before the migration. The reader skips it, and logs it as a repeat.
                 if isMigrated, progress.isDone { progress.isRepeat = true }
+                // If `created_at` or the ID sequence has changed, this could also be a new row that reuses the ID. The
+                // reader then reports the row in `migratedRoom`, so that skipping its steps does not lose its content.
                 if let earlier = known.creation, row.creation?.needsRecord(after: earlier) == true {
                     progress.noteUncertainMatch()
                 }

@@ -131,9 +131,12 @@ package struct ErasureJob {
     /// Lists the places where the nodes may have copies that the job neither finds nor waits for.
     static func unchecked(for subject: Subject?) -> [String] {
         var places = ["the logs of key partitions, for what Redis scripts published below feature level 5"]
-        // A room that is no longer configured for dead letters may still hold some. Those from below level 6 have no
-        // `MessageOrigin` to reveal them. So the search reads the 16 oldest messages of such a room, and reads on only
-        // if one is a dead letter. It misses dead letters that have expired, or that all come after 16 other messages.
+        // Dead letters from below feature level 6 are not marked as copies (`MessageOrigin`), so the search has to
+        // recognize them by their content. Any room may have been a `dead_letter_room` under an earlier configuration.
+        // The search therefore reads a room's 16 oldest messages, and reads on only if one is a dead letter. In a
+        // former dead-letter room, it misses:
+        // - all dead letters, if the room begins with 16 other messages;
+        // - expired dead letters, which cannot be read any more although their bytes may still be on disk.
         places.append(
             "from below feature level 6: dead letters of a former webhook or dead_letter_room that have expired or "
                 + "follow other messages"

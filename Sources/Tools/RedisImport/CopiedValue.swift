@@ -72,6 +72,7 @@ struct CopiedValue {
     }
 
     /// Whether the key is gone by `time`: it has expired itself, or it is a hash whose fields have all expired.
+    /// `digest` is 0 for a hash in which every field has an expiry of its own.
     func hasExpired(at time: Int64) -> Bool {
         deadline <= time || digest == 0 && expiring.keys.allSatisfy { $0 <= time }
     }

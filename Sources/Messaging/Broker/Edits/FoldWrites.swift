@@ -13,7 +13,8 @@ struct FoldWrites {
         case spill(RoomName, lastVersion: UInt64)
         /// A change to a spilled message. The message's body was read from the log, and is written with the change.
         case load(ChangedMessage)
-        /// A spill record from a `FoldReplay`, which folds the part of a room's history that is not folded yet.
+        /// A spill record from a `FoldReplay`, which folds the part of a room's history that is not folded yet. Unlike
+        /// a `.spill`, the record adds messages that the replicas do not have in folded form.
         case replay
     }
 

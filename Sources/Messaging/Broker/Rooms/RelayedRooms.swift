@@ -190,8 +190,8 @@ final class RelayedRooms {
         guard epoch != 0 else { return forward(name, epoch: 0, publications) }
         guard room.state == .live else { return }
         // An empty list asks this relay to register again. The owner sends one if it shed messages because its link was
-        // saturated, if the room's history was reset, or if the room's state in the Durable Streams protocol has
-        // changed.
+        // saturated, if the room's history was reset, or if a Durable Streams request has created, closed or deleted
+        // the room's stream.
         guard let first = publications.first, let last = publications.last else { return register(name) }
         if epoch == room.epoch, first.offset == room.next, last.offset &- first.offset == publications.count - 1 {
             rooms[name]?.next = last.offset + 1
@@ -247,6 +247,7 @@ final class RelayedRooms {
             notify(.resumed(name, epoch: reply.head.epoch, next: reply.head.first), hubs: room.hubs)
             if reply.head.first < reply.head.next { return register(name) }
         } else if room.epoch == 0 || room.epoch != reply.head.epoch {
+            // This is the first answer for the room, or a stored room has a new epoch. Continue at the room's end.
             rooms[name]?.epoch = reply.head.epoch
             rooms[name]?.next = reply.head.next
             if room.epoch != 0 { notify(resetNotice(for: room, reply), hubs: room.hubs) }
@@ -257,6 +258,8 @@ final class RelayedRooms {
             // This owner has not applied all the messages that were already seen here.
             return want(name)
         } else {
+            // The epoch is the same, so pass on the missed messages. If retention has removed some of them, `next`
+            // skips those, and `.resumed` tells the hubs that they are lost.
             var next = max(room.next, min(reply.head.first, reply.head.next))
             notify(.resumed(name, epoch: room.epoch, next: next), hubs: room.hubs)
             let publications = reply.publications.filter { $0.offset >= next }
