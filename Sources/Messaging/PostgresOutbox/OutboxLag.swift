@@ -26,8 +26,8 @@ struct OutboxLag {
         lastRead = now
     }
 
-    /// Notes that the reader is held up. The estimate then grows even if the last read found no rows, because a row may
-    /// have arrived just after that read.
+    /// Notes that the reader backs off, for example after an error. The estimate then grows even if the last read found
+    /// no rows, because a row may have arrived just after that read.
     mutating func noteDelay() {
         if age == nil { age = Interval.zero }
     }

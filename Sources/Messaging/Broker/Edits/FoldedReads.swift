@@ -20,7 +20,7 @@ final class FoldedReads {
     private static let loadsMax = 8
 
     /// Unowned, because the `RoomOwner` holds this object. Pending log reads and jobs cannot outlive the `RoomOwner`,
-    /// because they keep its replica alive.
+    /// because they retain the `Replica`, which holds the `RoomOwner`.
     private unowned let owner: RoomOwner
     private let context: ShardContext
     /// Reads that wait until their room's history has been folded.
@@ -108,8 +108,9 @@ final class FoldedReads {
             defer { while loads < FoldedReads.loadsMax, let next = awaitingLog.popFirst() { restart(next) } }
             guard owner.isServing, owner.term == term, let entries else { return }
             // The page is outdated if, during the log read, an erasure may have reached the room, the first wanted
-            // entry was dropped from the log, or the partition was reset. A reset changes `copy.resetAt`. It happens
-            // when a standby replaces its state with the primary's snapshot, or when a promotion starts new epochs.
+            // entry was dropped from the log, or the partition was reset. A reset happens when a standby replaces its
+            // state with the primary's snapshot, or when a promotion starts new epochs. It changes `resetAt` in `copy`,
+            // the partition's state of replication between regions (`CopyState`).
             let isOutdated = owner.withState {
                 $0.copy.resetAt != resetAt || $0.erasures.mayConcern(reply.room, after: reply.erasures)
                     || first < $0.logFloor && entries.first?.index != first

@@ -8,9 +8,9 @@ import Rooms
 /// move the cursor forward, past messages that a session has been given but has not acknowledged.
 ///
 /// After sending a start, a hub looks the cursor up until it is stored. Suppose the hub has sent offset 9, but finds 7,
-/// which another attempt to subscribe has stored first. An owner before version 0.6.0 would still move the cursor to 9.
-/// A newer owner ignores the second start, and sets `FetchReply.keepsFirstCursor` in its reply to say that the cursor
-/// will stay at 7. The hub then stops waiting for 9, and begins after 7.
+/// which another attempt to subscribe has stored first. An owner before version 0.6.0 would still move the cursor to 9,
+/// so the hub keeps waiting for 9. A newer owner ignores the second start, so that wait would never end. That owner
+/// therefore sets `FetchReply.keepsFirstCursor` in its reply, and the hub stops waiting and begins after 7.
 ///
 /// This must work at every feature level, so two signals are encoded in messages that older nodes accept:
 /// - A relay marks an update as a start by sending it twice in one message.

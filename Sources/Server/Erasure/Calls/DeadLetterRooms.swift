@@ -15,7 +15,8 @@ package struct DeadLetterRooms: Sendable {
     /// Maps each Pusher app's `webhookRoom`, where its client events wait, to the app's `roomPrefix`.
     private let pusherRoomPrefixes: [RoomName: [UInt8]]
     /// All rooms that get copies under this configuration. Each PostgreSQL outbox adds two: one for rows that can never
-    /// be published (`failedRoom`), and one for rows that it skips as repeats after a migration (`migratedRoom`).
+    /// be published (`failedRoom`), and one for rows that it skips because they are nearly certain to repeat a
+    /// published row, such as one whose `created_at` a migration has moved (`migratedRoom`).
     let roomsWithCopies: Set<RoomName>
 
     package init(_ configuration: ClusterConfiguration) {
@@ -38,6 +39,8 @@ package struct DeadLetterRooms: Sendable {
         configured.contains(room) || room.bytes.starts(with: DeadLetterRooms.webhookPrefix.utf8)
     }
 
+    /// Whether the room may hold copies that can be recognized by their content. The rooms of PostgreSQL outboxes do
+    /// not count, because their records are recognized only by their origins.
     func mayHaveCopies(_ room: RoomName) -> Bool { contains(room) || pusherRoomPrefixes[room] != nil }
 
     /// Describes the copy of a message that the publication holds. Nil if it holds none.
@@ -45,7 +48,8 @@ package struct DeadLetterRooms: Sendable {
         let recognized = letterByContent(publication, in: room)
         guard let origin = MessageBody.origin(of: publication.body), origin.isOfCopy else { return recognized }
         // The origin may be incomplete: if the publication was made from an older copy without an origin, only the
-        // content names the original message. So add the origin to `recognized` instead of replacing it.
+        // content names the original message. So add the origin to `recognized` instead of replacing it. If the
+        // content was not recognized, the `outline` (the JSON members that name the original) is empty.
         var letter =
             recognized
             ?? ErasureAnswer.Letter(offset: publication.messageOffset, timestamp: publication.timestamp, outline: "{}")

@@ -8,6 +8,7 @@ import Primitives
 /// `finish` completes erasures in the background.
 struct NodeErasure: Sendable {
     let calls: ErasureCalls
+    /// Gives access to the node's shards, log and peers. Backups use the same type.
     private let host: NodeBackupHost
 
     /// - Parameter checkpoints: the folder in which running backups keep hard links to the log's files.
@@ -28,6 +29,7 @@ struct NodeErasure: Sendable {
 extension NodeBackupHost: ErasureHost {}
 
 /// Carries the finisher's requests to other members over the mesh, and answers those for this node directly.
+/// `host.relay` is the `AdminRelay`, which passes admin requests to other nodes. It is nil if the node has no peers.
 private struct MeshTransport: ErasureTransport {
     let host: NodeBackupHost
     let dispatcher: AdminDispatcher

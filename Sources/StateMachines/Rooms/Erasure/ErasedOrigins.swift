@@ -22,6 +22,7 @@ package struct ErasedOrigins: Sendable {
     private var users: [UserKey: Timestamp] = [:]
 
     package init(_ records: [ErasureRecord]) {
+        // `record.before` is the time of the erasure: everything that it has erased has an earlier timestamp.
         for record in records {
             if case .user(let user) = record.scope {
                 users[user] = max(users[user] ?? 0, record.before)

@@ -10,12 +10,13 @@ import Rooms
 /// another configuration file.
 ///
 /// The lifecycle room's table (`LifecycleTable`) has a row for each prefix under which the receiver may have been sent
-/// events. Before a node sends anything, it *adopts* its own prefix by writing that prefix's row. It then reports the
-/// channels under all other prefixes as vacated, and *releases* those prefixes by removing their rows. If a crash
-/// interrupts a step, the room's next owner starts over from the rows. Confined to the edge's thread.
+/// events. If the app's only row is that of this node's prefix, the node can send at once. Otherwise, it first *adopts*
+/// its prefix by writing that prefix's row. It then reports the channels under all other prefixes as vacated, and
+/// *releases* those prefixes by removing their rows. If a crash interrupts a step, the room's next owner starts over
+/// from the rows. Confined to the edge's thread.
 package final class PusherOccupancy {
     private enum State {
-        /// Another shard or node owns the room.
+        /// Another shard or node owns the room, or this one has yet to look at the rows, as after a change of prefix.
         case idle
         /// Has written the row of its own prefix, and waits until the table has that row at an offset above `beyond`,
         /// the room's last offset before the write. A row with a lower offset is left from an earlier adoption.
@@ -167,6 +168,7 @@ package final class PusherOccupancy {
 
     private func write(_ message: MessageBody, _ terms: TableTerms) {
         edge.rooms.change(.nobody, RoomPass(exempt: .webhook, room), PublishCommand(room, message, terms))
+        // Tells the event loop that the broker has new work to finish in this turn.
         edge.calledBroker()
     }
 
