@@ -1,7 +1,8 @@
 /// Revokes a user's tokens.
 package struct RevocationRecord: Equatable, Sendable {
     /// Tokens that were issued up to this time are revoked. In milliseconds since 1970. It is normally the time of the
-    /// revocation, but is raised to cover a token from an issuer whose clock is ahead.
+    /// revocation. If one of the user's connected clients has a token that is dated in the future, because its issuer's
+    /// clock is ahead, that client's node raises `since` to the token's issue time.
     package let since: Timestamp
     /// When the record may be removed: `since` plus the period of `vencejo revoke --for`. A revoked token that has not
     /// expired by then works again.

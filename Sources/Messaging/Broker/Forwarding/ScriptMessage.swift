@@ -29,7 +29,7 @@ package struct ScriptMessage {
     /// Returns the stamp by which the room's partition recognizes a repeat.
     ///
     /// - Parameter previous: the number of the message sent just before this one, if that is still unanswered, or 0.
-    ///   The room's partition must have decided on that message first, which keeps the messages in order.
+    ///   The room's partition takes this message only after it has stored or refused that one, which keeps their order.
     package func stamp(from source: PartitionID, previous: UInt64) -> ForwardStamp {
         ForwardStamp(source: source, stream: entry.stream, number: entry.number, previous: previous)
     }

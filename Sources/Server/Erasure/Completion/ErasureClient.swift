@@ -26,7 +26,7 @@ package struct ErasureClient: Sendable {
         package let node: String
         package var status: ErasureStatus?
         package var reason = ""
-        /// Its version has no erasure.
+        /// The node runs a version of Vencejo that does not support erasure.
         package var isTooOld = false
     }
 
@@ -150,9 +150,12 @@ package struct ErasureClient: Sendable {
     /// failed to accept a request.
     ///
     /// A key partition's log holds such a message if, for example, a script has published it. The partition numbers the
-    /// messages that it publishes, and `messages` is the number of the last one to purge. `erasures` is how many
-    /// erasures the cluster has had, which the replica reports back once it is done. With `messages` 0, the request is
-    /// instead for the *former log*, from before the replica's state was replaced (`FormerLogProgress`).
+    /// messages that it publishes, and `messages` is the number of the last one to purge. `erasures` is the total
+    /// number of erasures in all room partitions, or 0. The replica reports that total once it has purged, so that it
+    /// is not asked again until a further erasure raises the total.
+    ///
+    /// With `messages` 0, the request is instead for the replica's *former log* (`FormerLogProgress`): its log from
+    /// before its state was replaced, for example by a snapshot from the other region.
     func send(_ requests: [KeyPurgeWatch.Request]) async -> [ErasureObstacle] {
         let failures: [Report] = await askEach { transport, node in
             var report = Report(node: node)
@@ -187,11 +190,11 @@ package struct ErasureClient: Sendable {
 
     /// Returns a partition's erasures, or nil if it is known to have none.
     package func ledger(of partition: PartitionID) async throws -> ErasureLedger? {
-        // While a member's version has no erasure, the feature level is too low for anything to have been erased.
+        // While a member is too old to support erasure, the feature level is too low for anything to have been erased.
         guard !reports.contains(where: { $0.isTooOld }) else { return nil }
         guard partitions != nil else { throw ErasureFailure("no node says what was erased: \(failures)") }
         let number = Int(partition.rawValue)
-        // An owner that has not applied any log entry has no erasures either.
+        // `applied` counts erasures. If the owner has applied none, there is no need to fetch its ledger.
         for status in reports.compactMap(\.status) {
             for row in status.replicas where row.partition == number && row.isOwner && row.applied == 0 { return nil }
         }
