@@ -42,6 +42,7 @@ struct PendingDeletions {
 
     /// Returns at most `limit` rows for the next read to delete, and the IDs of all other rows, which the read skips.
     /// `overdue` counts the skipped rows that do not wait for the standby: they exceed `limit`, or wait for a retry.
+    /// `OutboxReader` fetches no new rows while too many are overdue.
     mutating func plan(limit: Int, at now: Instant) -> (deleting: [OutboxRowKey], skipping: [Int64], overdue: Int) {
         if now >= nextRetry { ready += exchange(&undeleted, with: []) }
         let overdue: [OutboxRowKey] = undeleted + ready.dropFirst(limit)

@@ -72,8 +72,8 @@ final class CommandIntake {
         }
         let waiting = Waiting(message: message, deadline: context.now + CommandIntake.replayWait)
         if let row = queues.firstIndex(where: { $0[0].message.relay == message.relay }) {
-            // A relay's new attempt resends all its unanswered commands. Dropping the older attempts keeps the queue at
-            // about as many commands as the relay may have in flight.
+            // A relay raises `attempt` each time it resends all its unanswered commands. Dropping the older attempts
+            // keeps the queue at about as many commands as the relay may have in flight.
             while queues[row].count > 1, let last = queues[row].last, last.message.attempt < message.attempt,
                 last.whenGathered == nil
             {
@@ -89,9 +89,10 @@ final class CommandIntake {
     /// Calls `action` at once, and once more for each relay that has waiting commands, as soon as the last of those
     /// commands is gathered. Replaces an earlier `action` that is waiting for the same command.
     ///
-    /// When a node's process has ended, the owner removes the rows of that node's clients (`ClientRowSweep`). A command
-    /// that waits here could still set such a row, so each call of `action` schedules the removal anew, for after the
-    /// owner's newest entry.
+    /// This serves keyed rooms that have one row for each client (`client_key = "client_id"`). When a node's process
+    /// has ended, `action` schedules a `ClientRowSweep`, which removes the rows of that node's clients once the owner's
+    /// entries so far are applied. A command that waits here could set such a row after the sweep, so `action` has to
+    /// schedule another sweep when that command is in an entry.
     func afterWaitingCommands(_ action: @escaping () -> Void) {
         action()
         for row in queues.indices { queues[row][queues[row].count - 1].whenGathered = action }

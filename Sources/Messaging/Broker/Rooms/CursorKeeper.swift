@@ -4,8 +4,8 @@ import Raft
 import Rooms
 
 /// The partition owner's side of *cursors*, the stored positions of named consumers. It writes cursor updates into the
-/// log, sends a relay (`CursorRelay`) a *receipt* once that relay's updates are applied, and adds cursors to read
-/// replies.
+/// log, and adds cursors to read replies. A relay (`CursorRelay`) resends its updates until it gets a *receipt*, which
+/// the keeper sends once those updates are applied.
 final class CursorKeeper {
     /// `RoomOwner` holds this keeper, and so outlives it.
     private unowned let owner: RoomOwner

@@ -33,9 +33,9 @@ final class RoomCleaner {
     func expireIfDue() { if needsExpiry { expiring.request(for: owner, step: expire) } }
 
     /// Whether to propose the command that removes what has expired. Something must be due, so that an idle partition
-    /// writes no needless entries. `BrokerSettings.housekeeping` must also have passed since the last such command, or
-    /// only a Raft tick in a partition near its limit of rooms. A partition that still has the format of version 0.1.0
-    /// gets the command at every `housekeeping` interval, whether or not something is due.
+    /// writes no needless entries. These commands are normally at least `BrokerSettings.housekeeping` apart. In a
+    /// partition near its limit of rooms, that pause shrinks to one Raft tick. A partition that still has the format of
+    /// version 0.1.0 gets the command at every `housekeeping` interval, whether or not something is due.
     ///
     /// The command also makes the partition forget relays that have long been silent, whose records it keeps to detect
     /// repeated commands (`RelayStreams.expire`). So even if no message has expired, the command is proposed when it is

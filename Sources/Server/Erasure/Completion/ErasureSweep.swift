@@ -7,8 +7,10 @@ import Rooms
 /// copies that the cluster has made of erased messages. It searches all partitions.
 ///
 /// Each partition records its erasures in a *ledger* (`ErasureLedger`). After an erasure, the partition's owner
-/// *rewrites* the log without the erased messages, which also drops the expired ones. *Letters* are all copies
-/// (`MessageOrigin`): dead letters, the records of failed outbox rows, and Pusher client events queued for a webhook.
+/// *rewrites* the log without the erased messages, which also drops the expired ones.
+///
+/// A *copy* (see `MessageOrigin`) is a dead letter, the record of a failed outbox row, or a Pusher client event that is
+/// queued for a webhook. In names such as `ErasedLetters`, *letter* stands for any of the three.
 package struct ErasureSweep {
     /// The most offsets in one erase request. This keeps the request short enough for a node to forward it.
     private static let offsetsPerRequest = 64
@@ -21,7 +23,7 @@ package struct ErasureSweep {
     private var previewed: [ErasureRecord] = []
     /// How many copies `eraseCopies` has erased, or would have erased in a dry run.
     package private(set) var copies = 0
-    /// True if a full ledger has dropped the records of old erasures, whose dead letters therefore cannot be found.
+    /// True if a full ledger has dropped the records of old erasures, whose copies therefore cannot be found.
     package private(set) var lacksRecords = false
 
     package init(partitions: Int, isDryRun: Bool = false, progress: @escaping (Int, Int) -> Void = { _, _ in }) {
@@ -59,16 +61,16 @@ package struct ErasureSweep {
     ///   run. Nil if the caller only completes earlier erasures.
     package mutating func eraseCopies(with record: ErasureRecord?, _ client: inout ErasureClient) async throws {
         var rewritten: Set<Int> = []
-        // The search cannot find expired dead letters, whose bytes may still be in the log, so each partition with
+        // The search cannot find expired copies, whose bytes may still be in the log, so each partition with
         // copies also needs a rewrite. Requesting the rewrite leaves a *mark* in the partition's ledger
         // (`ErasedLetters.mark`), by which later sweeps see that the rewrite need not be requested again.
         //
-        // A mark is valid only until the next erasure, and erasing dead letters is itself an erasure. So if the first
+        // A mark is valid only until the next erasure, and erasing copies is itself an erasure. So if the first
         // round erases anything, a second round reads the ledgers again before the marks are written.
         for isLast in [isDryRun, true] {
             let ledgers = try await client.ledgers(partitions: partitions)
             let erased = ErasedLetters(ledgers, subject: record, found: previewed)
-            // `version` grows with each erasure in the ledgers, so 0 means that nothing was ever erased.
+            // If nothing was ever erased, there are no copies to look for.
             guard record != nil || erased.erasureCount > 0 else { return }
             let found = try await search("letters", "", &client) { finding in
                 finding.letters.filter { erased.covers($0) }.map { $0.offset }

@@ -100,7 +100,8 @@ struct FoldedMessage: Sendable {
     }
 
     /// Whether the message's data or tags may still contain what the publication at `offset` wrote, if that was a
-    /// change to this message. `offset` must be greater than `self.offset`.
+    /// change to this message. `offset` must be greater than `self.offset`. `FoldedRoom` asks before it allows `offset`
+    /// to be erased, because erasing a change would leave the change's content in this message.
     func mayHave(changeAt offset: UInt64) -> Bool {
         switch content {
         case .resident, .spilled, .oversized: version == offset || version > offset && hasEarlierChanges
@@ -163,7 +164,8 @@ struct FoldedMessage: Sendable {
     /// The first part of binary data can happen to be valid JSON, and is then stored as JSON. So the payload decides:
     /// - A JSON string such as `"abc"` is text.
     /// - The empty string `""` is zero bytes, so that it can begin either a text or a binary message.
-    /// - A string that was published as `b64data`, which a `ScalarMark` in the tags shows, is bytes, with its quotes.
+    /// - Data that was published as `b64data` is bytes, even if it looks like `"abc"`. The quotes are then part of the
+    ///   bytes. Such a message has a `ScalarMark` in its tags.
     /// - Any other payload is bytes, even JSON such as `123`.
     private static func binaryPayload(of message: MessageBody) -> ArraySlice<UInt8>? {
         guard message.isJSON, !message.tags.starts(with: ScalarMark.emptyTags.dropLast()),
@@ -192,8 +194,9 @@ struct FoldedMessage: Sendable {
             FoldedMessage.apply(piece, to: &body)
             content = .resident(body)
         } else if editor != nil, let message = try? MessageBody(decoding: body[...]) {
-            // Some messages from `/ws` name their user only in the payload, where `senderName` finds it. If a publish
-            // hook may have replaced that name, the body also has a `MessageOrigin` with the true user.
+            // Remember the sender for erasure (see `Content.removed`). Some messages from `/ws` name their user only in
+            // the payload, where `senderName` finds it. A publish hook can rewrite the payload, so a message that has
+            // passed one may also have the true user in a `MessageOrigin`, which takes precedence.
             let user = message.senderFromOrigin ?? message.senderName.map { UserKey(user: $0) }
             content = .removed(sender: user ?? .unknown)
         }
@@ -229,7 +232,7 @@ struct FoldedMessage: Sendable {
     // MARK: Reading
 
     /// Returns the message as a reader gets it. Unless it is resident and unchanged, it carries a `MessageChange` that
-    /// gives its version and says whether it is gone.
+    /// gives its version and says whether it is gone. With the order `.versions`, the result's offset is the version.
     func publication(in order: FoldOrder) -> Publication {
         precondition(place == nil && !isOversized, "the body has been loaded")
         var result = Publication(offset: order == .versions ? version : offset, timestamp: timestamp, body: [])

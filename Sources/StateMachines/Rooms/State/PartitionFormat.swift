@@ -12,11 +12,12 @@ package enum PartitionFormat {
     /// id consists of that epoch and its offset, so the id stays the same when the room starts a new epoch. Also,
     /// commands name their user (`Author`), and cursors have `CursorDetails`.
     package static let identity: UInt8 = 5
-    /// From this format on, rooms have a `StreamState`. A partition adopts it with its first `StreamCommand`.
+    /// From this format on, rooms that are durable streams have a `StreamState`. A partition adopts it with its first
+    /// `StreamCommand`.
     static let stream: UInt8 = 6
-    /// From this format on, the state has `ForwardedMessages`. The partition also accepts a gap in a relay's sequence
-    /// numbers if the missing commands have already been answered. Such a gap arises when a majority of the disks lose
-    /// committed commands.
+    /// From this format on, the state has `ForwardedMessages`, which detects repeats of the messages that key
+    /// partitions send to rooms. The partition also accepts a gap in a relay's sequence numbers if the missing commands
+    /// have already been answered. Such a gap arises when a majority of the disks lose committed commands.
     static let forward: UInt8 = 7
     /// From this format on, the state has `FoldedRooms`. A partition adopts it with its first editable namespace.
     static let edit: UInt8 = 8
