@@ -29,8 +29,9 @@ struct RowsInProgress {
                 progress = known.progress
                 // The row was finished before the migration. The reader skips it, and logs it as a repeat.
                 if isMigrated, progress.isDone { progress.isRepeat = true }
-                // If `created_at` or the ID sequence has changed, this could also be a new row that reuses the ID. The
-                // reader then reports the row in `migratedRoom`, so that skipping its steps does not lose its content.
+                // The row is not ambiguous, so it is very likely the known one. But if `created_at` or the ID sequence
+                // has changed, a small chance remains that it is a new row that reuses the ID. The reader then reports
+                // the row in `migratedRoom`, so that skipping its steps does not lose its content.
                 if let earlier = known.creation, row.creation?.needsRecord(after: earlier) == true {
                     progress.noteUncertainMatch()
                 }
@@ -43,6 +44,9 @@ struct RowsInProgress {
     /// Whether the reader cannot tell what the row is: an earlier row whose `created_at` a migration has moved, or a
     /// new row that reuses the earlier row's ID. All the row's steps are then sent, and the partitions decide, because
     /// they know whether the earlier row was published.
+    ///
+    /// For example, a move from 10:00:00 to 12:00:00 is ambiguous. A move from 10:00:00.123456 to 12:00:00.123456
+    /// normally is not, because two different rows would hardly have the same microseconds.
     func isAmbiguous(_ row: OutboxRow) -> Bool {
         entries[row.key.id]?.creation.flatMap { row.creation?.isAmbiguous(with: $0) } ?? false
     }

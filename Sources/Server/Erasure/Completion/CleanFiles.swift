@@ -33,6 +33,7 @@ package struct CleanFiles {
         while true {
             var obstacles = rooms.obstacles(in: client.reports, partitions: partitions)
             if keys == nil, let erasures = rooms.erasures(partitions: partitions), erasures > 0 {
+                // `KeyPurgeWatch` needs reports that were requested after the erasures were counted.
                 await client.survey()
                 keys = KeyPurgeWatch(since: rooms.since, erasures: erasures, countedAt: client.time)
                 continue

@@ -155,7 +155,7 @@ package struct ErasureClient: Sendable {
     /// is not asked again until a further erasure raises the total.
     ///
     /// With `messages` 0, the request is instead for the replica's *former log* (`FormerLogProgress`): its log from
-    /// before its state was replaced, for example by a snapshot from the other region.
+    /// before it loaded a snapshot from the other region, or before a promotion gave it new epochs.
     func send(_ requests: [KeyPurgeWatch.Request]) async -> [ErasureObstacle] {
         let failures: [Report] = await askEach { transport, node in
             var report = Report(node: node)
