@@ -12,7 +12,8 @@ package struct NodeUsage: Sendable {
     package let syncs = AtomicCount()
     /// The number of shards that are comparing replicas, and therefore share `BrokerSettings.comparisonRate`.
     package let comparers = AtomicCount()
-    /// The token bucket that limits the rate of WebSocket upgrades.
+    /// The token bucket for `limits.upgrades_per_second`. It counts WebSocket upgrades, and the requests that open a
+    /// session on `/sse` or a fallback transport.
     package let upgrades: any NodeBucket = LockedBucket()
 
     package init() {}

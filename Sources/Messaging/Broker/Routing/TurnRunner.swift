@@ -3,9 +3,13 @@ import Primitives
 
 /// Does the work of a shard's turn: calls the broker's parts until none has work left, and collects their output.
 ///
-/// Each *round* goes through the same steps, and a step that may have made work for an earlier one begins a new round.
-/// The replicas are the last step. All waiting publishes therefore reach their owner before it proposes, and share one
-/// log entry per partition.
+/// `context.agenda` lists the messages, relays and replicas that are waiting. Each *round* goes through these steps:
+/// 1. Handle the shard's messages to itself, and the answers to the broker's own requests.
+/// 2. Route the hub's requests, and *flush* the relays, which then send their commands to the owners.
+/// 3. *Pump* the replicas: propose the owners' commands, and process what Raft has ready.
+///
+/// A step that may have made work for an earlier one begins a new round. Because the replicas come last, all waiting
+/// publishes reach their owner before it proposes, and share one log entry per partition.
 final class TurnRunner {
     /// The most rounds in a turn, so that parts that keep answering each other cannot starve sockets and timers. An
     /// ordinary turn takes a few.
@@ -58,8 +62,8 @@ final class TurnRunner {
                 context.completeKeyRequest(number, with: result)
                 continue
             }
-            // Sends changes of pattern subscriptions to the owners in this turn. Left to the tick, they would delay a
-            // client that waits for each subscription before it makes the next.
+            // Sends changes of pattern subscriptions (`PSUBSCRIBE`) to the owners in this turn. Left to the tick, they
+            // would delay a client that waits for each subscription before it makes the next.
             hub.flushPatterns()
             if router.routeHubRequests() || context.agenda.flushRelays() { continue }
             guard context.agenda.pumpReplicas(with: driver) else { break }

@@ -38,8 +38,8 @@ package enum PartitionFormat {
     /// From this format on, folded messages can be *spilled*: moved from memory into the log. A partition with editable
     /// rooms adopts it at the owner's command, once the cluster's feature level allows spilling.
     package static let spill: UInt8 = 14
-    /// From this format on, the state has `roomsWithCopies`. A partition adopts it when it first stores a copy of
-    /// another message, such as a dead letter.
+    /// From this format on, the state has `roomsWithCopies`, the rooms in which an erasure must look for copies. A
+    /// partition adopts the format when it first stores a copy of another message, such as a dead letter.
     static let origin: UInt8 = 15
     package static let newest = origin
 
