@@ -12,7 +12,8 @@ package enum JSONFingerprint {
     /// depth.
     private static let depthLimit = 2 * JSONScanner.maximumDepth
 
-    /// Returns the fingerprint of `text`, or nil if the text is not JSON, or is nested too deeply.
+    /// Returns the fingerprint of the JSON value at the start of `text`, or nil if that value is malformed or nested
+    /// too deeply. Any text after the value is ignored.
     package static func of(_ text: [UInt8]) -> UInt64? {
         text.withUnsafeBytes { bytes in
             var scanner = JSONScanner(bytes, depthLimit: depthLimit)

@@ -6,7 +6,8 @@ enum OutboxDelay: Equatable {
     ///
     /// - The claim is still unanswered.
     /// - The claim was granted after this batch of rows was read, so another reader may have published them already.
-    /// - `OutboxLane.admits` limits what this batch may send to the partition.
+    /// - This batch has sent the partition as many steps as it may. A timeout lowers that limit (`OutboxLane.admits`).
+    /// - The partition refused a step of the previous batch for a full disk, and this step would not free any space.
     case routine
     /// The database or the cluster has refused. The reason is reported to the operator.
     case error(String)
