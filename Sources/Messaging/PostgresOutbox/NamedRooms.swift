@@ -16,7 +16,7 @@ struct NamedRooms {
 
     /// What was found, in the order of the payload. Each room appears once with the position `notStored`, which says
     /// that the payload was meant for that room, but is not one of its messages. A call with an `offset`, such as an
-    /// edit, adds a further element for the message at that offset.
+    /// edit, adds a further element for the message at that offset, with epoch 0 because the epoch is unknown.
     private(set) var sources: [MessageOrigin.Source] = []
     private var lastRoom: RoomName?
     private var known: Set<RoomName> = []

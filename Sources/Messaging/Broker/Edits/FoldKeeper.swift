@@ -20,6 +20,7 @@ final class FoldKeeper {
 
     /// The most memory that one round of evictions frees.
     private static let evictionBytes = 4 << 20
+    /// A spill record with at least this many bytes of bodies closes its log entry.
     private static let smallRecordBytes = 8 << 10
     /// The bytes that a spill record usually takes in an entry, in addition to its bodies.
     private static let recordOverhead = 2 << 10

@@ -109,8 +109,8 @@ final class FoldedReads {
             guard owner.isServing, owner.term == term, let entries else { return }
             // The page is outdated if, during the log read, an erasure may have reached the room, the first wanted
             // entry was dropped from the log, or the partition was reset. A reset happens when a standby replaces its
-            // state with the primary's snapshot, or when a promotion starts new epochs. It changes `resetAt` in `copy`,
-            // the partition's state of replication between regions (`CopyState`).
+            // state with the primary's snapshot, or when a promotion starts new epochs. Each reset changes `resetAt` in
+            // the partition's `CopyState`, which tracks the copying between regions.
             let isOutdated = owner.withState {
                 $0.copy.resetAt != resetAt || $0.erasures.mayConcern(reply.room, after: reply.erasures)
                     || first < $0.logFloor && entries.first?.index != first

@@ -99,6 +99,7 @@ final class CommandIntake {
     }
 
     /// Drops the waiting commands, because the owner no longer accepts writes. The relays still have them.
+    /// Interrupting a relay's stream makes the owner refuse later commands until the relay resends the dropped ones.
     func stop() {
         for queue in exchange(&queues, with: []) { owner.streams.interrupt(queue[0].message.relay) }
         bodies = [:]
@@ -136,6 +137,7 @@ final class CommandIntake {
         while end < message.commands.count {
             if let target = ChangedMessage(encoded: message.commands[end]) {
                 guard case .gather(let loaded) = step(for: target, until: waiting.deadline) else { return false }
+                // A body that does not fit into an entry with the change is left out, and replicas refuse the change.
                 if let loaded = loaded?.fitting(beside: message.commands[end]) {
                     gather(waiting.next..<end, of: message)
                     // Put the body and the change into one entry. `folds` notes that this body is in flight.

@@ -43,12 +43,15 @@ final class CursorKeeper {
         // because a later one could move the cursor past unacknowledged messages.
         let start = CursorStarts.start(in: message)
         if let start, hasCursor(for: start) || starts.isCreating(start) { return }
-        // A relay marks a start by sending the same update twice, with nothing else. One copy goes into the log.
+        // A relay marks a start by sending the same update twice, with nothing else, because older nodes accept that
+        // form too. One copy goes into the log.
         let updates = start.map { [$0] } ?? message
         let new = updates.filter { !hasCursor(for: $0) }
         failures.note(updates, at: context.now)
         if let node { receipts.noteCursors(from: node) }
         owner.gather { $0.cursors(updates) }
+        // The new cursors exist only once their entry is applied. Until then, `starts` rejects further starts for them.
+        // It finds that entry by counting the entries that wait to be proposed.
         for update in new { starts.noteCreation(update, behind: owner.unproposedEntries) }
     }
 

@@ -47,9 +47,10 @@ package struct DeadLetterRooms: Sendable {
     func letter(_ publication: Publication, in room: RoomName) -> ErasureAnswer.Letter? {
         let recognized = letterByContent(publication, in: room)
         guard let origin = MessageBody.origin(of: publication.body), origin.isOfCopy else { return recognized }
-        // The origin may be incomplete: if the publication was made from an older copy without an origin, only the
-        // content names the original message. So add the origin to `recognized` instead of replacing it. If the
-        // content was not recognized, the `outline` (the JSON members that name the original) is empty.
+        // The origin alone may not lead to the original. Suppose that B is a dead letter of message A, written below
+        // feature level 6 and so without an origin, and that this publication is a dead letter of B. Its origin names
+        // only B, while its content still names A. So keep `recognized`, and add the origin to it. If the content was
+        // not recognized, the `outline` (the JSON members that name the original) is empty.
         var letter =
             recognized
             ?? ErasureAnswer.Letter(offset: publication.messageOffset, timestamp: publication.timestamp, outline: "{}")

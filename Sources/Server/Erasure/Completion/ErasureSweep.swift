@@ -65,8 +65,8 @@ package struct ErasureSweep {
         // copies also needs a rewrite. Requesting the rewrite leaves a *mark* in the partition's ledger
         // (`ErasedLetters.mark`), by which later sweeps see that the rewrite need not be requested again.
         //
-        // A mark is valid only until the next erasure, and erasing copies is itself an erasure. So if the first
-        // round erases anything, a second round reads the ledgers again before the marks are written.
+        // Any later erasure, other than a mark, makes a mark outdated, and erasing copies is such an erasure. So if
+        // the first round erases anything, a second round reads the ledgers again before the marks are written.
         for isLast in [isDryRun, true] {
             let ledgers = try await client.ledgers(partitions: partitions)
             let erased = ErasedLetters(ledgers, subject: record, found: previewed)

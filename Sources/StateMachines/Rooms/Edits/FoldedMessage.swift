@@ -99,9 +99,13 @@ struct FoldedMessage: Sendable {
         return message
     }
 
-    /// Whether the message's data or tags may still contain what the publication at `offset` wrote, if that was a
-    /// change to this message. `offset` must be greater than `self.offset`. `FoldedRoom` asks before it allows `offset`
-    /// to be erased, because erasing a change would leave the change's content in this message.
+    /// Whether this message may still contain data or tags from a change at `offset`. `FoldedRoom` asks before it lets
+    /// `offset` be erased, because erasing a change would leave the change's content in the message.
+    ///
+    /// For example, message 5 was last changed at offset 20. The result is true for 20, and false above 20. For 12, it
+    /// is true if `hasEarlierChanges`, because the message does not remember the offsets of its earlier changes.
+    ///
+    /// - Parameter offset: greater than the message's own offset.
     func mayHave(changeAt offset: UInt64) -> Bool {
         switch content {
         case .resident, .spilled, .oversized: version == offset || version > offset && hasEarlierChanges
