@@ -14,7 +14,7 @@ import Rooms
 /// - A row that is invalid or has a step that is refused for good has failed. It is done only once it has been reported
 ///   in `failedRoom`.
 /// - After a migration, a row that is taken for an earlier one could in rare cases be a new row (see
-///   `OutboxCreation.needsRecord`). It has not failed, but it is reported too, in `migratedRoom`, so that its content
+///   `OutboxCreation.mayBeNewRow`). It has not failed, but it is reported too, in `migratedRoom`, so that its content
 ///   is never lost.
 final class OutboxBatch {
     /// What has been decided about a row. It outlives the batch, so that a retry sends only the row's open steps.

@@ -32,7 +32,7 @@ struct RowsInProgress {
                 // The row is not ambiguous, so it is very likely the known one. But if `created_at` or the ID sequence
                 // has changed, a small chance remains that it is a new row that reuses the ID. The reader then reports
                 // the row in `migratedRoom`, so that skipping its steps does not lose its content.
-                if let earlier = known.creation, row.creation?.needsRecord(after: earlier) == true {
+                if let earlier = known.creation, row.creation?.mayBeNewRow(after: earlier) == true {
                     progress.noteUncertainMatch()
                 }
             }

@@ -157,7 +157,7 @@ package final class RESPEdge: @unchecked Sendable {
             stream.flush()
             return nil
         }
-        calledBroker()
+        noteBrokerCall()
         let connection = RESPConnection(
             shard: self,
             stream: stream,
@@ -179,7 +179,7 @@ package final class RESPEdge: @unchecked Sendable {
         sessions[Int(connection.session.slot)] = nil
         delivery.close(connection.session.slot)
         broker.closeSession(connection.session)
-        calledBroker()
+        noteBrokerCall()
         node.clientLeft()
         metrics.connections -= 1
         waitingForReplicas.removeAll { $0 === connection }
@@ -302,7 +302,7 @@ package final class RESPEdge: @unchecked Sendable {
     // MARK: After input
 
     /// Called after every call of the broker, which must be settled in this turn.
-    func calledBroker() { loop.needsSettling() }
+    func noteBrokerCall() { loop.needsSettling() }
 
     /// Called after input of any kind. Its output is sent at the end of the turn.
     func finishInput() {

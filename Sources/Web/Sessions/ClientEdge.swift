@@ -141,7 +141,7 @@ package final class ClientEdge {
     var wall: Timestamp { context.wall }
 
     func readClocks() { context.readClocks() }
-    func calledBroker() { context.calledBroker() }
+    func noteBrokerCall() { context.noteBrokerCall() }
 
     // MARK: Reloads
 
@@ -220,7 +220,7 @@ package final class ClientEdge {
         drainNotices.forget(session.id)
         throttle.forget(session.id)
         broker.closeSession(session.id)
-        calledBroker()
+        noteBrokerCall()
     }
 
     /// Returns a 32-bit number for a request that a session makes on its own initiative.

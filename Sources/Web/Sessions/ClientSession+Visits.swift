@@ -72,7 +72,7 @@ extension ClientSession {
             RoomPass(exempt: .departure, membership.name),
             PublishCommand(membership.name, MessageBody(removing: key), TableTerms([.present(key)]))
         )
-        edge.calledBroker()
+        edge.noteBrokerCall()
     }
 
     private final func report(_ membership: Membership?, isEnd: Bool, more: [UInt8] = []) {
@@ -93,7 +93,7 @@ extension ClientSession {
             details: Array(details.dropFirst()) + more
         )
         edge.broker.report(visit, in: room)
-        edge.calledBroker()
+        edge.noteBrokerCall()
     }
 
     /// A member of a JSON object, after a comma.

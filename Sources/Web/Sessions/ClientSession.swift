@@ -123,7 +123,7 @@ class ClientSession: SessionDefaults {
     /// A request was sent to the broker. It counts until its reply.
     final func asked() {
         outstanding += 1
-        edge.calledBroker()
+        edge.noteBrokerCall()
     }
 
     /// A reply was sent. Paused input may continue after the current directive.
@@ -167,7 +167,7 @@ class ClientSession: SessionDefaults {
             options: membership.map == .keys
                 ? options : options.applying(edge.namespaces[membership.namespace].recovery, membership.details)
         )
-        edge.calledBroker()
+        edge.noteBrokerCall()
     }
 
     /// The session has joined the room.
@@ -205,7 +205,7 @@ class ClientSession: SessionDefaults {
         heartbeat.left(namespace: former.namespace)
         connection.releasePermit(inNamespace: former.namespace, keeping: memberships)
         _ = edge.broker.unsubscribe(id, room: name)
-        edge.calledBroker()
+        edge.noteBrokerCall()
         // The broker no longer answers the request.
         if let number = former.pending { gaveUp(number) }
     }
@@ -383,7 +383,7 @@ class ClientSession: SessionDefaults {
     private final func suspend(_ room: HubRoomID, nextOffset: UInt64) {
         if !extras.congestion.pausedRooms.contains(room) { extras.congestion.pausedRooms.append(room) }
         edge.broker.pause(id, room, nextOffset: nextOffset)
-        edge.calledBroker()
+        edge.noteBrokerCall()
     }
 
     private final func countDrop(_ frame: OutboundFrame) {
@@ -494,7 +494,7 @@ class ClientSession: SessionDefaults {
         if !extras.congestion.pausedRooms.isEmpty, phase == .open {
             extras.congestion.pausedRooms = []
             edge.broker.sessionWritable(id)
-            edge.calledBroker()
+            edge.noteBrokerCall()
         }
     }
 
@@ -619,7 +619,7 @@ class ClientSession: SessionDefaults {
         if hasEnded { return true }
         let isDone = outstanding == 0 && !isBusy && !hasPausedInput && unsent == nil && stream.queuedBytes == 0
         guard isOverdue || isDone && edge.broker.saveCursors(of: id) else {
-            edge.calledBroker()
+            edge.noteBrokerCall()
             return false
         }
         edge.metrics.moved += 1

@@ -62,7 +62,7 @@ final class EdgeContext {
     }
 
     /// The broker was called, so it has to be settled in this turn.
-    func calledBroker() { loop.needsSettling() }
+    func noteBrokerCall() { loop.needsSettling() }
 
     /// Counts and logs a refused client.
     ///

@@ -21,7 +21,7 @@ final class FoldKeeper {
     /// The most memory that one round of evictions frees.
     private static let evictionBytes = 4 << 20
     /// A spill record with at least this many bytes of bodies closes its log entry.
-    private static let smallRecordBytes = 8 << 10
+    private static let entryClosingBytes = 8 << 10
     /// The bytes that a spill record usually takes in an entry, in addition to its bodies.
     private static let recordOverhead = 2 << 10
     private static let pageMessages = 1024
@@ -93,7 +93,7 @@ final class FoldKeeper {
         writes.add(subject, erasures: owner.withState { $0.erasures.count }, entries: owner.unproposedEntries)
     }
 
-    /// Adds a spill record to the owner's next log entry. A record of `smallRecordBytes` or more closes that entry, to
+    /// Adds a spill record to the owner's next log entry. A record of `entryClosingBytes` or more closes that entry, to
     /// keep it short: reading one spilled message means reading its whole entry.
     ///
     /// - Parameter subject: nil for a record that a `LogSweep` copies from the oldest part of the log. `writes` need
@@ -107,7 +107,7 @@ final class FoldKeeper {
         } else {
             owner.gather(capacity: bytes) { $0.spill(record) }
         }
-        if record.bodyBytes >= FoldKeeper.smallRecordBytes, let entry = owner.takeOpenEntry() { owner.enqueue(entry) }
+        if record.bodyBytes >= FoldKeeper.entryClosingBytes, let entry = owner.takeOpenEntry() { owner.enqueue(entry) }
     }
 
     // MARK: Evicting

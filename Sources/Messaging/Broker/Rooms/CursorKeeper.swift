@@ -52,7 +52,7 @@ final class CursorKeeper {
         owner.gather { $0.cursors(updates) }
         // The new cursors exist only once their entry is applied. Until then, `starts` rejects further starts for them.
         // It finds that entry by counting the entries that wait to be proposed.
-        for update in new { starts.noteCreation(update, behind: owner.unproposedEntries) }
+        for update in new { starts.noteCreation(update, unproposedEntries: owner.unproposedEntries) }
     }
 
     /// Whether the consumer has a cursor in the room's current epoch.

@@ -57,7 +57,7 @@ struct CursorStarts {
     /// The owner has added `update` to an entry that it has yet to propose, and the update's cursor does not exist.
     ///
     /// - Parameter entries: how many entries wait to be proposed, including the one with this update.
-    mutating func noteCreation(_ update: CursorUpdate, behind entries: Int) {
+    mutating func noteCreation(_ update: CursorUpdate, unproposedEntries entries: Int) {
         let cursor = CursorStarts.cursor(of: update)
         if creating.insert(cursor).inserted { unproposed.append((cursor, proposals + entries)) }
     }

@@ -66,7 +66,7 @@ final class RoomCleaner {
 
     /// Call it after a change of owner or a lost link, when the owner may not know all rooms that have subscribers. No
     /// room is deleted until the nodes have had time to register their rooms again.
-    func interestWasLost() { deletions.interestWasLost(at: now) }
+    func noteLostRegistrations() { deletions.noteLostRegistrations(at: now) }
 
     func ownershipEnded() { deletions.ownershipEnded() }
 

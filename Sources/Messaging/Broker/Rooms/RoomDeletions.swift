@@ -26,9 +26,9 @@ struct RoomDeletions {
     /// The era in which all rooms with listeners that do not exist are added to `told` again.
     private var nextRefreshEra: UInt64 = 0
     /// When nodes with subscribers may last have been unregistered.
-    private var interestLostAt = Instant.zero
+    private var registrationsLostAt = Instant.zero
 
-    mutating func interestWasLost(at now: Instant) { interestLostAt = now }
+    mutating func noteLostRegistrations(at now: Instant) { registrationsLostAt = now }
 
     mutating func ownershipEnded() {
         ending = []
@@ -65,7 +65,7 @@ struct RoomDeletions {
     /// Otherwise, reconnecting clients get the same grace period as after an unsubscribe, and there is at most one
     /// deletion per second, because the epochs given to clients are only remembered for a limited number of deletions.
     func mayDelete(isPressing: Bool, at now: Instant, registrationTime: Interval, vacancy: Interval) -> Bool {
-        let known = interestLostAt + registrationTime
+        let known = registrationsLostAt + registrationTime
         return ending.isEmpty && now >= (isPressing ? known : known + vacancy)
             && (isPressing || now - lastDeletion >= .seconds(1))
     }

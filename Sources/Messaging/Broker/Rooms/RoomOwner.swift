@@ -112,7 +112,7 @@ final class RoomOwner: Owner {
 
     override func began() {
         hasInheritedEffects = !effects.isEmpty
-        cleaner.interestWasLost()
+        cleaner.noteLostRegistrations()
         if withState({ $0.roomCount }) > 0 { expectedReaders.addAll(at: now) }
         // The feature level may have risen while the first configuration was being written.
         if context.shared.namespaces.hasEditableRooms { settingsChanged() }
@@ -161,7 +161,7 @@ final class RoomOwner: Owner {
 
     /// - Parameter mayReturn: the node's subscribers count until it registers again, or its run ends.
     func linkWasLost(to node: NodeID, mayReturn: Bool) {
-        cleaner.interestWasLost()
+        cleaner.noteLostRegistrations()
         if !audience.roomNames.isEmpty { expectedReaders.addAll(at: now) }
         audience.distrust(node)
         if !mayReturn { audience.removeUnconfirmed(of: node) }

@@ -252,7 +252,7 @@ extension RESPConnection {
         }
         pipeline.wait(for: .query(query))
         shard.broker.unblock(token(query.first), ticket: ticket.number, keyPartition: ticket.partition, error: error)
-        shard.calledBroker()
+        shard.noteBrokerCall()
     }
 
     private func pauseClients(_ arguments: [[UInt8]]) {

@@ -119,7 +119,7 @@ extension RESPConnection {
             closeOnUnknownOutcome()
             return true
         }
-        if shard.broker.hasWork { shard.calledBroker() }
+        if shard.broker.hasWork { shard.noteBrokerCall() }
         shard.readClock()
         shard.metrics.batches += 1
         if batch.isReadOnly { shard.metrics.batchesReadOnly += 1 }
@@ -143,7 +143,7 @@ extension RESPConnection {
                 isReadOnly: bypassesLog
             )
         }
-        shard.calledBroker()
+        shard.noteBrokerCall()
     }
 
     // MARK: Answers
@@ -297,7 +297,7 @@ extension RESPConnection {
             let token = token(query.first + UInt64(index))
             shard.broker.execute(token, keyPartition: partition, batch: batch, isReadOnly: isReadOnly)
         }
-        shard.calledBroker()
+        shard.noteBrokerCall()
         if partitions.isEmpty { query.finish() }
     }
 
@@ -337,7 +337,7 @@ extension RESPConnection {
     func unblock(_ ticket: KeyTicket, error: String) {
         // Request 0 does not exist, so the answer is ignored.
         shard.broker.unblock(token(0), ticket: ticket.number, keyPartition: ticket.partition, error: Array(error.utf8))
-        shard.calledBroker()
+        shard.noteBrokerCall()
     }
 
     /// Waits until the key partitions have cancelled the waits of blocked clients that the current command has

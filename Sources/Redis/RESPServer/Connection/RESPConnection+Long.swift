@@ -81,6 +81,6 @@ extension RESPConnection {
         let parts = pipeline.takeParts()
         guard !parts.isEmpty else { return }
         for ticket in parts { shard.broker.cancel(ticket: ticket.number, keyPartition: ticket.partition) }
-        shard.calledBroker()
+        shard.noteBrokerCall()
     }
 }

@@ -453,7 +453,7 @@ final class RESPConnection: ByteStreamHandler {
         // Nothing may be popped for a client that is gone.
         if let ticket = pipeline.ticket {
             shard.broker.cancel(ticket: ticket.number, keyPartition: ticket.partition)
-            shard.calledBroker()
+            shard.noteBrokerCall()
             shard.endTicket(ticket.number)
         }
         dropParts()

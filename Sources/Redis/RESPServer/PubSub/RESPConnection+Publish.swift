@@ -80,7 +80,7 @@ extension RESPConnection {
         if kind == .channel { audit(name, isPublish: true) }
         let body = MessageBody.encoded(payload: payload, isJSON: PayloadForm.isJSON(payload))
         shard.metrics.publishes &+= 1
-        shard.calledBroker()
+        shard.noteBrokerCall()
         return shard.broker.publishCounted(
             token(pipeline.nextRequest),
             room: room,
@@ -179,7 +179,7 @@ extension RESPConnection {
         let request = pipeline.reserveRequests(1)
         pipeline.wait(for: .channels(request: request, write: write))
         shard.broker.channels(token(request), query: query)
-        shard.calledBroker()
+        shard.noteBrokerCall()
     }
 
     func channelsAnswered(_ request: UInt64, _ result: Result<ChannelReply, RequestError>) {

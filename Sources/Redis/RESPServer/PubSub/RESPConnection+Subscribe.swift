@@ -87,7 +87,7 @@ extension RESPConnection {
                 patterns += 1
             }
         }
-        shard.calledBroker()
+        shard.noteBrokerCall()
     }
 
     /// Returns an error if there are too many distinct patterns. The connection already has `held` of them.
@@ -168,7 +168,7 @@ extension RESPConnection {
         guard subscriptions.contains(Subscriptions.Kind(channel.kind), channel.name) else { return }
         // No reply could tell the client of a failure.
         join(room, request: 0, timeout: .endless)
-        shard.calledBroker()
+        shard.noteBrokerCall()
     }
 
     // MARK: Unsubscribing
@@ -216,7 +216,7 @@ extension RESPConnection {
         } else {
             _ = shard.broker.unsubscribe(session, room: room(kind, name))
         }
-        shard.calledBroker()
+        shard.noteBrokerCall()
     }
 
     /// Called when the connection closes. The hub removes the session from its rooms incrementally.

@@ -9,14 +9,14 @@ extension RESPEdge {
         tracking.begin(client, prefixes: prefixes)
         guard isFirst else { return }
         broker.trackKeys(true)
-        calledBroker()
+        noteBrokerCall()
     }
 
     func endTracking(_ client: UInt64) {
         tracking.end(client)
         guard tracking.clientCount == 0 else { return }
         broker.trackKeys(false)
-        calledBroker()
+        noteBrokerCall()
     }
 
     func remember(_ key: [UInt8], for client: UInt64) {

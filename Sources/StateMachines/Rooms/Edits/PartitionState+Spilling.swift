@@ -24,15 +24,16 @@ extension PartitionState {
         switch record.purpose {
         case .eviction: folds.change(slot) { $0.evict(record.messages, to: index) }
         case .relocation: folds.change(slot) { $0.relocate(record.messages, to: index) }
-        case .replay(let unfolded, let end, let known):
-            // `known` is the partition's number of erasures when the replay began. If the room has had an erasure since
-            // then, the record may hold erased content. The record is then ignored, and the owner replays again.
-            guard !erasures.mayConcern(record.room, after: known) else { return }
+        case .replay(let unfolded, let end, let erasuresAtStart):
+            // `erasuresAtStart` is the partition's number of erasures when the replay began. If the room has had an
+            // erasure since then, the record may hold erased content. The record is then ignored, and the owner replays
+            // again.
+            guard !erasures.mayConcern(record.room, after: erasuresAtStart) else { return }
             folds.change(slot) { $0.restore(record.messages, of: unfolded, upTo: end, in: index) }
             expire(slot)
-        case .part(let bytes, let position, let known):
+        case .part(let bytes, let position, let erasuresAtStart):
             // One piece of a body that is too large for a record. The next `replay` record uses the joined pieces.
-            if !erasures.mayConcern(record.room, after: known) {
+            if !erasures.mayConcern(record.room, after: erasuresAtStart) {
                 folds.change(slot) { $0.receive(bytes, at: position) }
             }
         }

@@ -110,16 +110,16 @@ package struct OutboxCreation: Equatable, Sendable {
 
     /// Whether a row that matches `earlier` could still be a new one, because its time has moved or its ID may have
     /// been reused. The reader keeps a record of such a row when it skips it.
-    package func needsRecord(after earlier: OutboxCreation) -> Bool {
+    package func mayBeNewRow(after earlier: OutboxCreation) -> Bool {
         microseconds != earlier.microseconds || columns.sequenceFile != earlier.columns.sequenceFile
     }
 
     /// Returns the answer to a repeated step, whose row matches `earlier`. That is `first`, the answer that the step
-    /// got the first time, unless the row `needsRecord`.
+    /// got the first time, unless `mayBeNewRow` is true.
     package func outcome(repeating first: PublishOutcome, of earlier: OutboxCreation) -> PublishOutcome {
         // A row with a refused step is recorded as a failed row anyway. Step 0 publishes a row's record, so it needs no
         // record of its own.
-        guard needsRecord(after: earlier), !first.isRefusal, step > 0 else { return first }
+        guard mayBeNewRow(after: earlier), !first.isRefusal, step > 0 else { return first }
         return .migratedRow(first.sourcePosition)
     }
 

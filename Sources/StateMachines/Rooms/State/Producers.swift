@@ -44,7 +44,7 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
     /// A row of a PostgreSQL outbox was not published, because it may be a repeat (`OutboxCreation.isAmbiguous`). The
     /// position is the earlier row's `sourcePosition`. Since feature level 6.
     case ambiguousRow(Position)
-    /// Like `ambiguousRow`, but the row is almost certainly a repeat (`OutboxCreation.needsRecord`), so it does not
+    /// Like `ambiguousRow`, but the row is almost certainly a repeat (`OutboxCreation.mayBeNewRow`), so it does not
     /// count as failed. Since feature level 6.
     case migratedRow(Position)
 

@@ -112,7 +112,7 @@ final class ConsumerCommands: CommandHandler {
         guard let failures = redelivery.failures, edge.broker.storeCursor(session.id, room, failures: failures) else {
             return
         }
-        edge.calledBroker()
+        edge.noteBrokerCall()
     }
 
     /// Reads the messages that are overdue.
@@ -259,7 +259,7 @@ final class ConsumerCommands: CommandHandler {
     /// Acknowledges everything up to the position.
     private func settle(_ room: RoomName, _ position: Position, as settlement: Settlement) throws(RequestError) {
         let count = try edge.broker.acknowledge(session.id, room: room, position: position)
-        edge.calledBroker()
+        edge.noteBrokerCall()
         if settlement == .acknowledged { edge.metrics.acknowledged += count }
         guard let membership = session.memberships.first(where: { $0.name == room }) else { return }
         edge.dispatcher.count(in: membership.room) {

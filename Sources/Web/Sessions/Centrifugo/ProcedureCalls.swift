@@ -60,7 +60,7 @@ struct ProcedureCalls: CommandHandler {
         guard edge.rooms.describe(session.id, pass, by: data) else {
             throw ClientError(code: 103, message: "subscribe to the room first")
         }
-        edge.calledBroker()
+        edge.noteBrokerCall()
     }
 
     private func forward(_ id: UInt32, _ method: ArraySlice<UInt8>, _ data: ArraySlice<UInt8>) {

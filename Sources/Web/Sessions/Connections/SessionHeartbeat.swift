@@ -31,14 +31,14 @@ struct SessionHeartbeat {
     // MARK: Choosing the intervals
 
     /// The heartbeat that the session uses.
-    var profile: Heartbeat {
+    var inUse: Heartbeat {
         let row = session.heartbeatChoice.namespace
         return (row < 0 ? nil : edge.namespaces[row].heartbeat) ?? edge.heartbeat
     }
 
     /// The client has joined a room of this namespace. Switches to the namespace's heartbeat if that is tighter.
     func joined(namespace row: Int32) {
-        guard let wanted = edge.namespaces[row].heartbeat, wanted.isTighter(than: profile) else { return }
+        guard let wanted = edge.namespaces[row].heartbeat, wanted.isTighter(than: inUse) else { return }
         session.heartbeatChoice.namespace = row
         // The tighter interval may make the next ping earlier. The deadline for a pending pong stays the same.
         guard session.pings.next < .distantFuture else { return }
@@ -48,11 +48,11 @@ struct SessionHeartbeat {
 
     /// The client has left a room of this namespace. Chooses again if the session was using that namespace's heartbeat.
     func left(namespace row: Int32) {
-        if edge.namespaces[row].heartbeat == profile { chooseTightestProfile() }
+        if edge.namespaces[row].heartbeat == inUse { chooseTightest() }
     }
 
     /// Chooses the tightest heartbeat afresh, from the node's and those of the session's rooms.
-    func chooseTightestProfile() {
+    func chooseTightest() {
         session.heartbeatChoice.namespace = -1
         // `room` is -1 while a subscription is waiting for the broker's answer.
         for membership in session.memberships where membership.room >= 0 { joined(namespace: membership.namespace) }
@@ -70,7 +70,7 @@ struct SessionHeartbeat {
 
     /// Schedules the first ping.
     func begin() {
-        session.pings.next = edge.timers.firstPing(profile)
+        session.pings.next = edge.timers.firstPing(inUse)
         edge.timers.arm(session.connection, at: min(session.pings.next, idleDeadline))
     }
 
@@ -84,19 +84,19 @@ struct SessionHeartbeat {
     func noteAlive() {
         session.pings.pongDeadline = .distantFuture
         edge.metrics.lastPong = edge.wall
-        session.pings.timer.answered(at: edge.now, &edge.metrics.pings[profile, default: PingStatistics()])
+        session.pings.timer.answered(at: edge.now, &edge.metrics.pings[inUse, default: PingStatistics()])
     }
 
     /// Gives the client a full timeout from now to answer. Called when the node throttles the client, because its pong
     /// may then wait behind unread input.
     func extendPongDeadline() {
-        session.pings.pongDeadline = max(session.pings.pongDeadline, edge.now + profile.pingTimeout)
+        session.pings.pongDeadline = max(session.pings.pongDeadline, edge.now + inUse.pingTimeout)
     }
 
     /// Sends a ping if one is due. Returns false if it has closed the session instead, because the client is silent.
     func handleDue(at now: Instant) -> Bool {
         if session.pings.pongDeadline <= now {
-            edge.metrics.pings[profile, default: PingStatistics()].timeouts += 1
+            edge.metrics.pings[inUse, default: PingStatistics()].timeouts += 1
             session.close(.noPong, waitsForPeer: false)
             return false
         }
@@ -105,11 +105,11 @@ struct SessionHeartbeat {
             return false
         }
         if session.pings.next <= now {
-            session.pings.next = now + profile.pingInterval
+            session.pings.next = now + inUse.pingInterval
             // `idleCode` is the close code for a silent client. It is nil if the protocol gives the client no way to
             // send anything, as on `/sse`, and then no pong is expected.
             if session.idleCode != nil {
-                session.pings.pongDeadline = min(session.pings.pongDeadline, now + profile.pingTimeout)
+                session.pings.pongDeadline = min(session.pings.pongDeadline, now + inUse.pingTimeout)
             }
             session.pings.timer.sent(at: now)
             session.dialect?.sendPing()

@@ -84,6 +84,6 @@ final class SessionRegistry {
     func closeAPISession(_ session: SessionID) {
         detachAPICaller(from: session)
         context.broker.closeSession(session)
-        context.calledBroker()
+        context.noteBrokerCall()
     }
 }

@@ -238,7 +238,7 @@ package final class RoomForwarder {
     private func storeCursor(of source: Source, _ failures: FailedAttempts) {
         guard let session, edge.broker.storeCursor(session, source.id, failures: failures) else { return }
         source.nextRenewal = edge.now + (source.isLeaving && source.queued == 0 ? .seconds(1) : RoomForwarder.renewal)
-        edge.calledBroker()
+        edge.noteBrokerCall()
     }
 
     private func start() {
@@ -257,14 +257,14 @@ package final class RoomForwarder {
         )
         if number == .room { options.backlogLimit = settings.backlogLimit }
         edge.rooms.subscribe(token(number, session), RoomPass(exempt: .webhook, room), options: options)
-        edge.calledBroker()
+        edge.noteBrokerCall()
     }
 
     private func stop() {
         guard let closed = session.take() else { return }
         receiver.cancel()
         edge.broker.closeSession(closed)
-        edge.calledBroker()
+        edge.noteBrokerCall()
         waiting.prepend(contentsOf: active.sorted(by: RoomName.precedes))
         sources = [:]
         active = []
@@ -292,7 +292,7 @@ package final class RoomForwarder {
             // Leaving before the cursor is stored would repeat messages in the room's next turn.
             guard let (last, stored) = progress(source.name), stored >= source.acknowledged else { continue }
             _ = edge.broker.unsubscribe(session, room: source.name)
-            edge.calledBroker()
+            edge.noteBrokerCall()
             sources[source.id] = nil
             active.remove(source.name)
             awake.remove(source.name)
@@ -446,7 +446,7 @@ package final class RoomForwarder {
             source.acknowledged = offset
         }
         if source.isLeaving, source.queued == 0 { storeCursor(of: source, .zero) }
-        edge.calledBroker()
+        edge.noteBrokerCall()
     }
 
     // MARK: Sending
@@ -468,7 +468,7 @@ package final class RoomForwarder {
             RoomPass(exempt: .webhook, deadLetterRoom),
             query: TableQuery(room: deadLetterRoom, after: retry.after, limit: 1)
         )
-        edge.calledBroker()
+        edge.noteBrokerCall()
     }
 
     private func sendOpen(in session: SessionID) {
@@ -545,7 +545,7 @@ package final class RoomForwarder {
         let terms = TableTerms([.absent(key)], keysMax: RoomForwarder.deadLettersMax)
         let pass = RoomPass(exempt: .deadLetter, deadLetterRoom)
         edge.rooms.change(token(.deadLetterWrite, session), pass, PublishCommand(deadLetterRoom, letter, terms))
-        edge.calledBroker()
+        edge.noteBrokerCall()
     }
 
     private func deadLetterWasWritten(_ result: Result<PublishOutcome, RequestError>) {
@@ -587,7 +587,7 @@ package final class RoomForwarder {
                 RoomPass(exempt: .deadLetter, deadLetterRoom),
                 PublishCommand(deadLetterRoom, MessageBody(removing: key), TableTerms([.present(key)]))
             )
-            edge.calledBroker()
+            edge.noteBrokerCall()
         }
     }
 

@@ -51,7 +51,7 @@ final class StreamFeed {
     func close() {
         _ = context.broker.unsubscribe(session, room: room)
         context.broker.closeSession(session)
-        context.calledBroker()
+        context.noteBrokerCall()
     }
 
     func tick() {
@@ -60,7 +60,7 @@ final class StreamFeed {
     }
 
     private func nextToken() -> RequestToken {
-        context.calledBroker()
+        context.noteBrokerCall()
         lastRequest += 1
         return RequestToken(session: session, command: lastRequest)
     }

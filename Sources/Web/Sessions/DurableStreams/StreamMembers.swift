@@ -66,7 +66,7 @@ final class StreamMembers {
     private func remove(_ session: SessionID) {
         entries[session] = nil
         context.broker.closeSession(session)
-        context.calledBroker()
+        context.noteBrokerCall()
     }
 
     func tick() {
@@ -83,7 +83,7 @@ final class StreamMembers {
         guard let pass = entries[session]?.pass else { return }
         let token = RequestToken(session: session, command: 0)
         context.rooms.subscribe(token, pass, options: SubscribeOptions(timeout: .endless))
-        context.calledBroker()
+        context.noteBrokerCall()
     }
 
     /// Ignores the directives of other sessions.
@@ -92,7 +92,7 @@ final class StreamMembers {
         case .subscribed(let token, let room, .success):
             guard let member = entries[token.session]?.member else { return }
             context.broker.enter(token.session, room: room, as: member, watches: false)
-            context.calledBroker()
+            context.noteBrokerCall()
         case .subscribed(let token, _, .failure) where entries[token.session] != nil: unsubscribed.insert(token.session)
         case .resubscribe(let session, _): subscribe(session)
         default: break

@@ -57,7 +57,7 @@ package struct SessionCensus: Sendable {
         if queues.count.isMultiple(of: spacing) { sample(session) }
         queues.append(lag)
         byTransport[session.form.framing.transportName, default: 0] += 1
-        byHeartbeat[session.heartbeat.profile, default: Group()].add(
+        byHeartbeat[session.heartbeat.inUse, default: Group()].add(
             lag: lag,
             isCongested: !session.connection.isWritable
         )

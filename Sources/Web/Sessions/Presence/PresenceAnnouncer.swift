@@ -35,7 +35,7 @@ final class PresenceAnnouncer {
             rules.announces && canWatch
             && (membership.details.forcesJoinLeave ?? rules.announcesToAll || membership.wantsJoinLeave)
         context.broker.enter(session.id, room: membership.name, as: member, watches: watches)
-        context.calledBroker()
+        context.noteBrokerCall()
     }
 
     // MARK: Joins and leaves

@@ -36,7 +36,7 @@ final class RosterMaps {
         )
         bySerial[map.serial] = map
         byChannel[map.channel] = map
-        context.calledBroker()
+        context.noteBrokerCall()
         return map
     }
 
@@ -60,7 +60,7 @@ final class RosterMaps {
             bySerial[map.serial] = nil
             byChannel[map.channel] = nil
             context.broker.unfollowRoster(map.serial)
-            context.calledBroker()
+            context.noteBrokerCall()
         }
     }
 

@@ -58,7 +58,7 @@ final class PusherCounts {
         byRoom[room] = channel
         bySerial[channel.serial] = channel
         channel.listeners[session.id] = 0
-        context.calledBroker()
+        context.noteBrokerCall()
     }
 
     func leave(_ session: SessionID, _ room: RoomName) {
@@ -69,7 +69,7 @@ final class PusherCounts {
         bySerial[channel.serial] = nil
         changed.remove(channel.serial)
         context.broker.unfollowRoster(channel.serial)
-        context.calledBroker()
+        context.noteBrokerCall()
     }
 
     func apply(_ events: [PresenceEvent], toRoster serial: UInt64) {

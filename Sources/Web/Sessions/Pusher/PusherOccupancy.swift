@@ -169,7 +169,7 @@ package final class PusherOccupancy {
     private func write(_ message: MessageBody, _ terms: TableTerms) {
         edge.rooms.change(.nobody, RoomPass(exempt: .webhook, room), PublishCommand(room, message, terms))
         // Tells the event loop that the broker has new work to finish in this turn.
-        edge.calledBroker()
+        edge.noteBrokerCall()
     }
 
     // MARK: Events

@@ -56,7 +56,7 @@ final class PusherPresence {
         byRoom[room] = channel
         bySerial[channel.serial] = channel
         if channel.listeners[session.id] == nil { channel.newcomers[socketID] = (session.id, user.id) }
-        context.calledBroker()
+        context.noteBrokerCall()
     }
 
     func leave(_ session: PusherSession, _ room: RoomName) {
@@ -66,7 +66,7 @@ final class PusherPresence {
         byRoom[room] = nil
         bySerial[channel.serial] = nil
         context.broker.unfollowRoster(channel.serial)
-        context.calledBroker()
+        context.noteBrokerCall()
     }
 
     /// Answers a repeated subscription. The list replaces the changes that are still waiting.

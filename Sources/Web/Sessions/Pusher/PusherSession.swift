@@ -450,7 +450,7 @@ final class PusherSession: ClientSession, SessionProtocol {
     private func resumeRooms() {
         guard !hasEnded, deadline == .distantFuture, !memberships.contains(where: { isPaused($0.room) }) else { return }
         edge.broker.sessionWritable(id)
-        edge.calledBroker()
+        edge.noteBrokerCall()
     }
 
     override var deadline: Instant { subscriptions.values.lazy.map(\.deadline).min() ?? .distantFuture }

@@ -37,7 +37,7 @@ struct PusherWebhookFeed {
             idempotencyKey: [],
             author: .unknown
         )
-        context.calledBroker()
+        context.noteBrokerCall()
     }
 
     /// Reports a subscription to the lifecycle room. That room knows which one is the first or the last in the cluster,
@@ -67,6 +67,6 @@ struct PusherWebhookFeed {
                 in: lifecycle
             )
         }
-        context.calledBroker()
+        context.noteBrokerCall()
     }
 }

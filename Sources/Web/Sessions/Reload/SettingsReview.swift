@@ -183,7 +183,7 @@ struct SettingsReview {
         guard !changed.isEmpty || !ending.isEmpty else { return }
         // The namespaces of the session's rooms determine which connection quotas it counts towards, and its heartbeat.
         session.connection.renewPermits(for: session.memberships)
-        session.heartbeat.chooseTightestProfile()
+        session.heartbeat.chooseTightest()
         for (row, old) in changed { update(row, of: session, from: old) }
         for (membership, verdict) in ending where !session.hasEnded { end(membership, of: session, verdict) }
     }

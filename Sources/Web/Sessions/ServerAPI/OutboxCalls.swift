@@ -79,7 +79,7 @@ package final class OutboxCalls: OutboxAPI, APICaller {
         }
         let receive = self.receive
         receive?(number, answer)
-        edge.calledBroker()
+        edge.noteBrokerCall()
     }
 }
 

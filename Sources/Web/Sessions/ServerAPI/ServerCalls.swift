@@ -102,7 +102,7 @@ struct ServerCalls {
             run.unansweredBytes += run.steps[row].payloadBytes
         }
         guard run.unanswered == 0 else {
-            edge.calledBroker()
+            edge.noteBrokerCall()
             return nil
         }
         self.run = nil

@@ -52,7 +52,7 @@ import Testing
 
     @Test func `no room is deleted before lost subscribers can be back, and sooner near the room limit`() {
         var deletions = RoomDeletions()
-        deletions.interestWasLost(at: at(1000))
+        deletions.noteLostRegistrations(at: at(1000))
         let cases: [(Bool, UInt64)] = [(true, 5999), (true, 6000), (false, 65_999), (false, 66_000)]
         let answers = cases.map {
             deletions.mayDelete(isPressing: $0, at: at($1), registrationTime: .seconds(5), vacancy: .seconds(60))
