@@ -55,9 +55,9 @@ package struct DeadLetterRooms: Sendable {
             recognized
             ?? ErasureAnswer.Letter(offset: publication.messageOffset, timestamp: publication.timestamp, outline: "{}")
         letter.origin = origin
-        // `letter.event` describes a copied Pusher client event by its room, user and time, but has no offset. Erasing
-        // an unrelated message from that room could therefore erase this copy too. If the origin has a source in that
-        // room, rely on the source instead, which is more precise.
+        // `letter.event` describes a copied Pusher client event by its room, user and time, but has no offset. Any
+        // message that is later erased from that room might thus be the event, so this copy would be erased too. If the
+        // origin has a source in that room, rely on the source instead, which is more precise.
         if let event = letter.event, origin.sources.contains(where: { $0.room == RoomName(event.room) }) {
             letter.event = nil
         }

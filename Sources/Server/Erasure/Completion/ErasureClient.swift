@@ -36,6 +36,7 @@ package struct ErasureClient: Sendable {
     private var transport: any ErasureTransport
     /// One for each member, as of the last `survey`.
     package private(set) var reports: [Report] = []
+    /// The name of each partition's owner, as of the last `survey`.
     private var owners: [Int: String] = [:]
 
     package init(_ transport: any ErasureTransport) async {
@@ -43,7 +44,7 @@ package struct ErasureClient: Sendable {
         await askStatuses()
     }
 
-    /// Nil if no node has answered.
+    /// The number of room partitions. Nil if no node has answered.
     package var partitions: Int? { reports.compactMap(\.status).first?.partitions }
 
     /// The latest of the times that the nodes reported in the last `survey`.
@@ -54,6 +55,7 @@ package struct ErasureClient: Sendable {
         reports.compactMap(\.status).flatMap(\.replicas).contains { $0.completeUntil != nil }
     }
 
+    /// The nodes that have reported no status, each with its reason, for an error message.
     package var failures: String {
         reports.filter { $0.status == nil }.map { "\($0.node): \($0.reason)" }.joined(separator: "; ")
     }
@@ -150,9 +152,12 @@ package struct ErasureClient: Sendable {
     /// failed to accept a request.
     ///
     /// A key partition's log holds such a message if, for example, a script has published it. The partition numbers the
-    /// messages that it publishes, and `messages` is the number of the last one to purge. `erasures` is the total
-    /// number of erasures in all room partitions, or 0. The replica reports that total once it has purged, so that it
-    /// is not asked again until a further erasure raises the total.
+    /// messages that it publishes, and `messages` is the number of the last one to purge.
+    ///
+    /// `erasures` is the total number of erasures in all room partitions. The replica reports that total once it has
+    /// purged, so that it is not asked again until a further erasure raises the total. The request has 0 instead of the
+    /// total if this purge may not cover all those erasures: the partition is on a standby, and has not yet copied the
+    /// primary up to the time at which they were counted.
     ///
     /// With `messages` 0, the request is instead for the replica's *former log* (`FormerLogProgress`): its log from
     /// before it loaded a snapshot from the other region, or before a promotion gave it new epochs.

@@ -235,8 +235,11 @@ struct FoldedMessage: Sendable {
 
     // MARK: Reading
 
-    /// Returns the message as a reader gets it. Unless it is resident and unchanged, it carries a `MessageChange` that
-    /// gives its version and says whether it is gone. With the order `.versions`, the result's offset is the version.
+    /// Returns the message as a reader gets it. An unchanged message is returned as it was published. A changed one
+    /// carries a `MessageChange` with its version. A removed, erased or lost one carries a change of kind `.remove`.
+    ///
+    /// - Parameter order: the order of the read. Subscriptions read in the order of `.versions` and resume from a
+    ///   version, so in that order the result's offset is the message's version.
     func publication(in order: FoldOrder) -> Publication {
         precondition(place == nil && !isOversized, "the body has been loaded")
         var result = Publication(offset: order == .versions ? version : offset, timestamp: timestamp, body: [])

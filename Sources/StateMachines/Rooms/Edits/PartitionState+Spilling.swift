@@ -1,7 +1,7 @@
 import Primitives
 
-/// Moves folded messages between memory and the log. The owner proposes each step, so replicas need not agree on how
-/// much memory they have. Since feature level 6.
+/// Moves folded messages between memory and the log. The owner proposes each step, so all replicas take the same
+/// steps, however much memory each of them has. Since feature level 6.
 ///
 /// A *folded* message is a message of an editable room with its changes applied (`FoldedMessage`). It is *spilled* if
 /// its body has moved to the log. A message is *not folded yet* if a `FoldReplay` still has to build it from the room's
@@ -66,7 +66,8 @@ extension PartitionState {
 
     package func need(ofChanging target: ChangedMessage) -> ChangeNeed {
         guard let slot = roomIndex[target.room], let room = folds[slot] else { return .nothing }
-        // With a horizon of 0, no message counts as expired because of its age.
+        // With a horizon of 0, no message counts as expired because of its age. `editRefusal` checks the age when the
+        // change is applied.
         switch room.lookUp(target.offset, horizon: 0) {
         case .missing: return .nothing
         case .unfolded: return .replay
