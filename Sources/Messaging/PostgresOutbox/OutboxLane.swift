@@ -16,7 +16,7 @@ struct OutboxLane {
         case held(firstBatch: UInt64)
     }
 
-    /// The rows for which the partition may hold *receipts*, the stored outcomes with which it answers repeated steps.
+    /// The rows for which the partition may hold *receipts*, by which it recognizes steps that it has already answered.
     /// The partition can forget a receipt once its row has left the table.
     private enum Receipts {
         case forgotten
@@ -39,7 +39,8 @@ struct OutboxLane {
 
     /// The random number of the latest claim, held or not. Each command to the partition has it in its `OutboxStamp`.
     private(set) var claimID: UInt64 = 0
-    /// Why steps wait while the lane is closed.
+    /// Why steps wait while the lane is closed: an error to report to the operator, or `.routine` if nothing has
+    /// failed, as when the first claim is still unanswered.
     private(set) var delay = OutboxDelay.routine
     /// How many steps the current batch has sent.
     private(set) var steps: UInt64 = 0

@@ -42,7 +42,8 @@ final class CommandIntake {
     /// How many waiting commands are searched for bodies that can be read together.
     private static let lookAhead = 256
 
-    /// Unowned, because the `RoomOwner` holds this object. A pending log read keeps the owner's replica alive.
+    /// Unowned, because the `RoomOwner` holds this object. The owner still exists when a log read completes, because
+    /// the read holds the replica, and the replica holds the owner.
     private unowned let owner: RoomOwner
     private let context: ShardContext
     /// One queue for each relay that has waiting commands. No queue is empty.

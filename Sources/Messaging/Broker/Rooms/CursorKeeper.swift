@@ -51,7 +51,8 @@ final class CursorKeeper {
         if let node { receipts.noteCursors(from: node) }
         owner.gather { $0.cursors(updates) }
         // The new cursors exist only once their entry is applied. Until then, `starts` rejects further starts for them.
-        // It finds that entry by counting the entries that wait to be proposed.
+        // That entry has no log index yet, but is the last of those that wait to be proposed. If three are waiting,
+        // `starts` learns the index from the third `noteProposed` that follows.
         for update in new { starts.noteCreation(update, unproposedEntries: owner.unproposedEntries) }
     }
 

@@ -8,7 +8,7 @@ package enum FoldOrder: UInt8, Sendable {
     case versions
     /// Oldest first, by the offset at which each message was published.
     case offsets
-    /// Newest first, starting below the given offset.
+    /// Newest first. A read from offset 10 returns the messages at offsets 9, 8 and so on.
     case reversed
 }
 

@@ -19,7 +19,8 @@ package enum PartitionFormat {
     /// partitions send to rooms. The partition also accepts a gap in a relay's sequence numbers if the missing commands
     /// have already been answered. Such a gap arises when a majority of the disks lose committed commands.
     static let forward: UInt8 = 7
-    /// From this format on, the state has `FoldedRooms`. A partition adopts it with its first editable namespace.
+    /// From this format on, the state has `FoldedRooms`. A partition adopts it when its log first configures a
+    /// namespace whose rooms are editable, even if the partition has no such room yet.
     static let edit: UInt8 = 8
     /// From this format on, the state has an `ErasureLedger`. A partition adopts it with its first erasure.
     static let erasure: UInt8 = 9

@@ -106,8 +106,8 @@ struct SessionHeartbeat {
         }
         if session.pings.next <= now {
             session.pings.next = now + inUse.pingInterval
-            // `idleCode` is the close code for a silent client. It is nil if the protocol gives the client no way to
-            // send anything, as on `/sse`, and then no pong is expected.
+            // `idleCode` is the close code for a client that exceeds `limits.idle_timeout`. It is nil if the protocol
+            // gives the client no way to send anything, as on `/sse`, and then no pong is expected either.
             if session.idleCode != nil {
                 session.pings.pongDeadline = min(session.pings.pongDeadline, now + inUse.pingTimeout)
             }

@@ -8,7 +8,8 @@ import Rooms
 /// the copy.
 ///
 /// The copies belong to the edge and not to a session, because a client could otherwise evade the webhook by closing
-/// its connection. The broker answers each publish, and limits how many are unanswered.
+/// its connection. Copies cannot pile up here, because the broker answers each publish, and limits how many are
+/// unanswered.
 struct ClientEventCopies {
     struct Copy {
         let feed: PusherWebhookFeed
