@@ -2,6 +2,9 @@ import Primitives
 
 /// Decides when an outbox's reader reads its table next. Only one read is under way at a time.
 ///
+/// Each row of the table describes a call of the HTTP API, such as a publish. A row is *finished*, and may be deleted,
+/// once its call has been carried out, or has failed for good and been reported.
+///
 /// A read follows the last one at once while there is work, and after `PollPace`'s pause otherwise. A notification from
 /// PostgreSQL cuts that pause short. When the table cannot be read, or a row's API call must be repeated, the retries
 /// back off exponentially.

@@ -34,6 +34,8 @@ struct Leadership: Sendable {
     // MARK: - Beginning and end
 
     /// Begins a term with its first entry, which contains `command` if there is one.
+    ///
+    /// - Parameter command: `CopyCommand.doubt`, which records that the leader was elected in doubt, or nil.
     mutating func start(term: Term, membership: Membership, command: [UInt8]?, log: inout RaftLog) {
         replicator.start(term: term, membership: membership, log: log)
         proposals.start(term: term, command: command, log: &log)

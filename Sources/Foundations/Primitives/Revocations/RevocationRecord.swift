@@ -4,8 +4,8 @@ package struct RevocationRecord: Equatable, Sendable {
     /// revocation. If one of the user's connected clients has a token that is dated in the future, because its issuer's
     /// clock is ahead, that client's node raises `since` to the token's issue time.
     package let since: Timestamp
-    /// When the record may be removed: `since` plus the period of `vencejo revoke --for`. A revoked token that has not
-    /// expired by then works again.
+    /// When the record may be removed: `since` plus the revocation's period, such as that of `vencejo revoke --for`. A
+    /// node that raises `since` raises this by as much. A revoked token that has not expired by then works again.
     package let until: Timestamp
 
     package init(since: Timestamp, until: Timestamp) { (self.since, self.until) = (since, until) }

@@ -29,15 +29,16 @@ final class FoldKeeper {
     /// The wait after a round without progress.
     private static let retryDelay = Interval.milliseconds(200)
 
-    /// The commands with bodies of folded messages that are not applied yet. Such a body may have been erased in the
-    /// meantime, so a rewrite of the log for erasures has to take these commands into account.
+    /// The commands that write bodies of folded messages to the log, until the partition has applied those commands.
+    /// Such a body may be erased in the meantime, so a rewrite of the log for erasures has to take them into account.
     var writes = FoldWrites()
     /// Safe as `unowned`: the `RoomOwner` holds this object, and pending reads and jobs retain the `Replica`, which
     /// holds the `RoomOwner`.
     private unowned let owner: RoomOwner
     private let context: ShardContext
     private let evicting = PacedTask(.timers)
-    /// True once this owner has added to a log entry the command that switches the partition to the spill format.
+    /// True once this owner has added to a log entry the command that raises the partition to `PartitionFormat.spill`.
+    /// A partition's format is the version of its state machine's rules and snapshots. Lower formats cannot spill.
     private var hasRequestedSpillFormat = false
     private var nextSpill = Instant.zero
     private var replaying = Replaying.idle
@@ -51,7 +52,7 @@ final class FoldKeeper {
     }
 
     /// True if the cluster's feature level allows spilling, but the partition has yet to apply the command that
-    /// switches it to the spill format.
+    /// raises it to `PartitionFormat.spill`.
     var awaitsFormat: Bool {
         context.featureLevel >= FeatureLevel.spilledFolds && owner.withState { $0.mayHaveChanges && !$0.canSpill }
     }

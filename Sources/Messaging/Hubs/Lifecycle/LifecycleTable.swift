@@ -5,6 +5,8 @@ import Rooms
 /// The *lifecycle room* is the keyed room that records connects, joins, leaves and disconnects. Its table has a row for
 /// each node, connection, room member and occupied room. A row stays until an event has reported its end, such as a
 /// connection's disconnect. See `LifecycleEvents`.
+///
+/// The table also has a row for each room prefix that a Pusher app's webhook has adopted (`PusherOccupancy`).
 package struct LifecycleTable {
     package let rows: KeyedTable
     /// The offset of the lifecycle room's last event.
