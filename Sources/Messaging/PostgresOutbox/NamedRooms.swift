@@ -18,6 +18,7 @@ struct NamedRooms {
     /// that the payload was meant for that room, but is not one of its messages. A call with an `offset`, such as an
     /// edit, adds a further element for the message at that offset, with epoch 0 because the epoch is unknown.
     private(set) var sources: [MessageOrigin.Source] = []
+    /// The room that the current call has named last. The call's `offset` is taken to be in this room.
     private var lastRoom: RoomName?
     private var known: Set<RoomName> = []
     /// The number of names that were read, including repeated ones.

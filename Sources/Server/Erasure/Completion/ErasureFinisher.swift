@@ -71,9 +71,9 @@ package struct ErasureFinisher {
     /// Whether `row`, one replica's progress, comes from a partition's owner that has erasures left to finish.
     /// A partition numbers its erasures, and `applied` is the number of the newest one that the replica has applied.
     ///
-    /// `completeUntil` serves only to tell the regions apart: it is nil in a primary, where the ledger's `finished`
-    /// counts, and set in a standby, where `cleaned` counts. Below feature level 6, `finished` is nil, and the finisher
-    /// does nothing.
+    /// A primary compares `applied` with `finished`, the number of the newest erasure that the ledger lists as
+    /// finished. A standby compares `applied` with `cleaned` instead. Only a standby's rows have a `completeUntil`.
+    /// Below feature level 6, `finished` is nil, and the finisher does nothing.
     private func isUnfinished(_ row: ErasureProgress) -> Bool {
         guard row.isOwner, let finished = row.finished else { return false }
         return row.completeUntil == nil ? row.applied > finished : row.applied != cleaned[row.partition] ?? 0
@@ -128,7 +128,8 @@ package struct ErasureFinisher {
         }
         swept = marks.mapValues(\.number)
         nextSweep = MonotonicClock.now() + (MonotonicClock.now() - start) * ErasureFinisher.restPerSearch
-        // The survey updates `client.time`. The round waits for everything that was erased before that time.
+        // Asks all nodes for their status again, so that `client.time` is the latest time that any of them reports now.
+        // The round waits for everything that was erased before that time.
         await client.survey()
         round = round ?? Round(marks: marks, files: CleanFiles(since: client.time, partitions: partitions))
     }

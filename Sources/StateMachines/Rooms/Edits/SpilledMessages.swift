@@ -144,7 +144,8 @@ struct SpilledMessages: Sendable {
         return current
     }
 
-    /// Points a block at the copies of its bodies in the log entry `entry`. Does nothing if a body has no copy there.
+    /// Points the block of these messages at `entry`, the log entry into which a `LogSweep` has copied their bodies.
+    /// Does nothing if the block has a body in the log that is not among the `copies`.
     mutating func relocate(_ copies: [FoldedMessage], to entry: LogIndex) {
         guard let last = copies.last, let row = block(of: last.version) else { return }
         var messages = blocks[row].messages

@@ -117,7 +117,8 @@ package final class PusherOccupancy {
 
     private func change(from former: [Row], _ table: LifecycleTable) -> Change {
         let rooms = former.isEmpty ? [] : table.occupiedRooms()
-        // Reversed, so that a presence channel's members (`channel#user`) are removed before the channel is vacated.
+        // The table lists each user of a presence channel as a room of its own: `presence-a#ann` for Ann in the channel
+        // `presence-a`. `rooms` is sorted, so in reverse, Ann's `member_removed` comes before the `channel_vacated`.
         let ends = former.flatMap { row in
             rooms.reversed().compactMap { PusherWebhookEvent(room: $0, isOccupied: false, roomPrefix: row.prefix) }
         }
