@@ -35,7 +35,8 @@ struct Leadership: Sendable {
 
     /// Begins a term with its first entry, which contains `command` if there is one.
     ///
-    /// - Parameter command: `CopyCommand.doubt`, which records that the leader was elected in doubt, or nil.
+    /// - Parameter command: normally nil. It is `CopyCommand.doubt` if this leader won only with the votes of replicas
+    ///   that may have lost entries. That command tells later leaders too that committed entries may be missing.
     mutating func start(term: Term, membership: Membership, command: [UInt8]?, log: inout RaftLog) {
         replicator.start(term: term, membership: membership, log: log)
         proposals.start(term: term, command: command, log: &log)

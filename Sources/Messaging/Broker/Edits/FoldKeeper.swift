@@ -30,7 +30,8 @@ final class FoldKeeper {
     private static let retryDelay = Interval.milliseconds(200)
 
     /// The commands that write bodies of folded messages to the log, until the partition has applied those commands.
-    /// Such a body may be erased in the meantime, so a rewrite of the log for erasures has to take them into account.
+    /// If a message is erased in the meantime, such a command puts its body back into the log. `LogSweeper`, which
+    /// rewrites the log to remove erased messages, therefore checks `FoldWrites.lowestErasureCount`.
     var writes = FoldWrites()
     /// Safe as `unowned`: the `RoomOwner` holds this object, and pending reads and jobs retain the `Replica`, which
     /// holds the `RoomOwner`.

@@ -43,8 +43,8 @@ final class CursorKeeper {
         // because a later one could move the cursor past unacknowledged messages.
         let start = CursorStarts.start(in: message)
         if let start, hasCursor(for: start) || starts.isCreating(start) { return }
-        // A relay marks a start by sending the same update twice, with nothing else, because older nodes accept that
-        // form too. One copy goes into the log.
+        // The message has no flag for a start, because older nodes must be able to read it. A relay marks a start by
+        // sending just two copies of the update (see `CursorStarts`). One copy goes into the log.
         let updates = start.map { [$0] } ?? message
         let new = updates.filter { !hasCursor(for: $0) }
         failures.note(updates, at: context.now)

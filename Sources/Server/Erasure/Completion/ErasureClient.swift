@@ -152,12 +152,12 @@ package struct ErasureClient: Sendable {
     /// failed to accept a request.
     ///
     /// A key partition's log holds such a message if, for example, a script has published it. The partition numbers the
-    /// messages that it publishes, and `messages` is the number of the last one to purge.
+    /// messages that it publishes, and a request's `messages` is the number of the last one to purge.
     ///
-    /// `erasures` is the total number of erasures in all room partitions. The replica reports that total once it has
-    /// purged, so that it is not asked again until a further erasure raises the total. The request has 0 instead of the
-    /// total if this purge may not cover all those erasures: the partition is on a standby, and has not yet copied the
-    /// primary up to the time at which they were counted.
+    /// A request's `erasures` is the total number of erasures in all room partitions. The replica reports that total
+    /// once it has purged, so that it is not asked again until a further erasure raises the total. The request has 0
+    /// instead of the total if this purge may not cover all those erasures: the partition is on a standby, and has not
+    /// yet copied the primary up to the time at which they were counted.
     ///
     /// With `messages` 0, the request is instead for the replica's *former log* (`FormerLogProgress`): its log from
     /// before it loaded a snapshot from the other region, or before a promotion gave it new epochs.

@@ -19,7 +19,8 @@ struct SpilledMessages: Sendable {
     private var blocks: Deque<SpillBlock> = []
     /// The index from offset to version, sorted by offset.
     private var changed: Deque<Changed> = []
-    /// By version: the bodies that are larger than `FoldedMessage.spilledBytesMax`, and therefore stay in memory.
+    /// By version: the bodies that are larger than `FoldedMessage.spilledBytesMax`. They stay in memory, because a
+    /// change to a spilled message must fit into one log entry together with a copy of the body.
     private var oversized: [UInt64: [UInt8]] = [:]
     /// The bytes of memory that `blocks` and `oversized` take.
     private var blockMemory = 0

@@ -5,9 +5,10 @@ import Primitives
 ///
 /// A *copy* is a message that the cluster has made from another, such as a dead letter. Its origin has `sources`.
 ///
-/// A client's message normally needs no origin, because `MessageBody.sender` names its user. Some messages of the plain
-/// `/ws` protocol have no sender, and erasure reads the `user` field of their JSON instead. If a publish hook may have
-/// replaced that field, the message gets an origin with only the user.
+/// A client's message normally needs no origin, because `MessageBody.sender` names its user. But a message of the plain
+/// `/ws` protocol has no sender if its JSON does not name its true user and room, as in a broadcast, which has no room.
+/// Erasure then reads the `user` field of that JSON instead. If a publish hook may have replaced that field, the
+/// message gets an origin with only the user.
 package struct MessageOrigin: Equatable, Sendable {
     /// A message whose content a copy contains.
     package struct Source: Equatable, Sendable {
