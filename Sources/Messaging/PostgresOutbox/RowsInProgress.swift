@@ -29,9 +29,10 @@ struct RowsInProgress {
                 progress = known.progress
                 // The row was finished before the migration. The reader skips it, and logs it as a repeat.
                 if isMigrated, progress.isDone { progress.isRepeat = true }
-                // The row is not ambiguous, so it is very likely the known one. But if `created_at` or the ID sequence
-                // has changed, a small chance remains that it is a new row that reuses the ID. The reader then reports
-                // the row in `migratedRoom`, so that skipping its steps does not lose its content.
+                // The row is not ambiguous, so it is very likely the known one. But it could be a new row that reuses
+                // the ID if its `created_at` differs, or if the sequence that generates the IDs has a new data file, as
+                // after `ALTER SEQUENCE … RESTART`. The reader then records the row in `$outbox-migrated:NAME`, so that
+                // skipping its steps does not lose its content.
                 if let earlier = known.creation, row.creation?.mayBeNewRow(after: earlier) == true {
                     progress.noteUncertainMatch()
                 }

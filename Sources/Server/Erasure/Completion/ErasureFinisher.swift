@@ -72,7 +72,9 @@ package struct ErasureFinisher {
     /// A partition numbers its erasures, and `applied` is the number of the newest one that the replica has applied.
     ///
     /// A primary compares `applied` with `finished`, the number of the newest erasure that the ledger lists as
-    /// finished. A standby compares `applied` with `cleaned` instead. Only a standby's rows have a `completeUntil`.
+    /// finished. A standby compares `applied` with `cleaned` instead. A row comes from a standby if it has a
+    /// `completeUntil`, the time up to which the standby has copied the primary's writes.
+    ///
     /// Below feature level 6, `finished` is nil, and the finisher does nothing.
     private func isUnfinished(_ row: ErasureProgress) -> Bool {
         guard row.isOwner, let finished = row.finished else { return false }

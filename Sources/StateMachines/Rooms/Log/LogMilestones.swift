@@ -7,10 +7,10 @@ import Primitives
 /// An entry also gets a milestone if old messages were *moved* into it: by a `LogSweep`, which copies retained messages
 /// from the start of the log to its end, or by a takeover, which copies them from Redis mode.
 ///
-/// That milestone serves a later sweep that starts at this entry. A sweep works out each message's time from the
-/// partition's clock, which is the highest timestamp of any entry so far. The sweep does not read the entries before
-/// its start, so it normally takes the clock from the time of a message in its first entry. Moved messages keep their
-/// original, older times, so in their case the sweep takes the clock from the milestone.
+/// That milestone serves a later sweep that starts at this entry. A message's time is the partition's clock at its
+/// publish: the highest timestamp of any entry so far. A sweep has to keep that time, but does not read the entries
+/// before its start. It therefore normally takes the clock from the time of a message in its first entry. Moved
+/// messages keep their original, older times, so in their case the sweep takes the clock from the milestone.
 ///
 /// The log's *floor* is the oldest entry that may contain a retained message (`PartitionState.logFloor`).
 ///
