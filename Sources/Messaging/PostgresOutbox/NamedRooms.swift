@@ -34,7 +34,9 @@ struct NamedRooms {
 
     init(in row: OutboxRow) {
         // Of an oversized row, only the start (`payload`) and the end (`tail`) are fetched. Reading that start always
-        // ends in an error. The room may be in the tail, because jsonb puts `channel` after `data`.
+        // ends in an error, so that error does not count as a missed name. The room may be in the tail, because jsonb
+        // puts `channel` after `data`. The tail is read only if the start names no room, so an `offset` in the tail is
+        // missed if `channel` is in the start.
         if !read(row.payload), !row.isTruncated { hasMissedName = true }
         if nameCount == 0 { _ = read(NamedRooms.lastMembers(in: row.tail)) }
     }

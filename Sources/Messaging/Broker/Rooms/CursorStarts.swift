@@ -52,6 +52,7 @@ struct CursorStarts {
 
     static func isSupported(by request: FetchRequest) -> Bool { request.from == 0 && request.limit == 1 }
 
+    /// Whether a command that is not applied yet will create the update's cursor. `CursorKeeper` then drops a start.
     func isCreating(_ update: CursorUpdate) -> Bool { creating.contains(CursorStarts.cursor(of: update)) }
 
     /// The owner has added `update` to an entry that it has yet to propose, and the update's cursor does not exist.

@@ -273,8 +273,11 @@ final class RelayedRooms {
         answerWaiting(name)
     }
 
-    /// Returns the message that tells hubs that the room has a new epoch. With two regions, the message also says where
-    /// the old epoch ended, because an epoch can then end while the room has subscribers. That happens at a forced
+    /// Returns the message that tells hubs that the room has a new epoch. The hubs then ask their clients to subscribe
+    /// again.
+    ///
+    /// With two regions, the message also says at which offset the old epoch ended. A client that resubscribes without
+    /// a position continues there, so it gets the messages that the new epoch already has. This matters at a forced
     /// promotion, and when the primary deletes a room without knowing that the room has subscribers on the standby.
     private func resetNotice(for room: Room, _ reply: FetchReply) -> HubMessage {
         guard context.control.region != nil else { return .roomReset(reply.room) }

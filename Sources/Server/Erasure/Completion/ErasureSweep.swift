@@ -7,7 +7,8 @@ import Rooms
 /// copies that the cluster has made of erased messages. It searches all partitions.
 ///
 /// Each partition records its erasures in a *ledger* (`ErasureLedger`). After an erasure, the partition's owner
-/// *rewrites* the log without the erased messages, which also drops the expired ones.
+/// *rewrites* the log, which replaces the erased messages with tombstones and drops the expired ones. The rewrite is
+/// the work of `LogSweep`. This type only requests erasures, and `ErasureKind` calls its work a *search*.
 ///
 /// A *copy* (see `MessageOrigin`) is a dead letter, the record of a failed outbox row, or a Pusher client event that is
 /// queued for a webhook. In names such as `ErasedLetters`, *letter* stands for any of the three.

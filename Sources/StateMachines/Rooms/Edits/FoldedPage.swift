@@ -37,7 +37,7 @@ package struct FoldedPage: Sendable {
         }
     }
 
-    /// The offset of the last message, which need not be loaded.
+    /// The offset at which the page's last message was published. Available before the bodies have been loaded.
     package var lastOffset: UInt64? { messages.last?.offset }
 
     /// Leaves out the messages whose bodies are in the log. `ErasureSearch` uses it after a pass over the whole log, in
