@@ -46,6 +46,7 @@ package struct DeadLetterRooms: Sendable {
     /// Describes the copy of a message that the publication holds. Nil if it holds none.
     func letter(_ publication: Publication, in room: RoomName) -> ErasureAnswer.Letter? {
         let recognized = letterByContent(publication, in: room)
+        // A client's own message can have an origin too, which names only its user. That message is not a copy.
         guard let origin = MessageBody.origin(of: publication.body), origin.isOfCopy else { return recognized }
         // The origin alone may not lead to the original. Suppose that B is a dead letter of message A, written below
         // feature level 6 and so without an origin, and that this publication is a dead letter of B. Its origin names

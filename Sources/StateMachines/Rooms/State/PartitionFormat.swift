@@ -16,8 +16,11 @@ package enum PartitionFormat {
     /// `StreamCommand`.
     static let stream: UInt8 = 6
     /// From this format on, the state has `ForwardedMessages`, which detects repeats of the messages that key
-    /// partitions send to rooms. The partition also accepts a gap in a relay's sequence numbers if the missing commands
-    /// have already been answered. Such a gap arises when a majority of the disks lose committed commands.
+    /// partitions send to rooms.
+    ///
+    /// The partition also goes on serving a relay after losing some of its commands. For example, the relay's commands
+    /// 7 to 9 are committed and answered, and then a majority of the disks lose them. The partition now expects 7, but
+    /// the relay sends 10, and states that it has the answers up to 9. The partition accepts 10 (`RelayStreams.skip`).
     static let forward: UInt8 = 7
     /// From this format on, the state has `FoldedRooms`. A partition adopts it when its log first configures a
     /// namespace whose rooms are editable, even if the partition has no such room yet.
