@@ -20,6 +20,8 @@ struct NamedRooms {
     private(set) var sources: [MessageOrigin.Source] = []
     /// The room that the current call has named last. The call's `offset` is taken to be in this room.
     private var lastRoom: RoomName?
+    /// The current call's `offset`, until its room is known too.
+    private var pendingOffset: UInt64?
     private var known: Set<RoomName> = []
     /// The number of names that were read, including repeated ones.
     private var nameCount = 0
@@ -34,11 +36,10 @@ struct NamedRooms {
 
     init(in row: OutboxRow) {
         // Of an oversized row, only the start (`payload`) and the end (`tail`) are fetched. Reading that start always
-        // ends in an error, so that error does not count as a missed name. The room may be in the tail, because jsonb
-        // puts `channel` after `data`. The tail is read only if the start names no room, so an `offset` in the tail is
-        // missed if `channel` is in the start.
+        // ends in an error, so that error does not count as a missed name. The room and the offset may each be in
+        // either part, depending on whether they come before or after `data`.
         if !read(row.payload), !row.isTruncated { hasMissedName = true }
-        if nameCount == 0 { _ = read(NamedRooms.lastMembers(in: row.tail)) }
+        if row.isTruncated { _ = read(NamedRooms.lastMembers(in: row.tail)) }
     }
 
     /// Returns false unless the text is one whole JSON value.
@@ -51,10 +52,13 @@ struct NamedRooms {
 
     private mutating func readCall(_ scanner: inout JSONScanner, isInBatch: Bool) throws(JSONError) {
         guard try NamedRooms.enter("{", &scanner) else { return }
-        var offset: UInt64?
-        lastRoom = nil
+        if isInBatch {
+            lastRoom = nil
+            pendingOffset = nil
+        }
         defer {
-            if let lastRoom, let offset, sources.count < NamedRooms.countMax {
+            if let lastRoom, let offset = pendingOffset, sources.count < NamedRooms.countMax {
+                pendingOffset = nil
                 sources.append(MessageOrigin.Source(room: lastRoom, position: Position(epoch: 0, offset: offset)))
             }
         }
@@ -76,7 +80,7 @@ struct NamedRooms {
                 partlyReadMembers -= 1
             case "offset":
                 let value = try scanner.value()
-                offset = scanner.unsigned(value)
+                pendingOffset = scanner.unsigned(value)
             default: _ = try scanner.value()
             }
         }

@@ -238,6 +238,16 @@ def erased_invalid_edit(shop: Shop) -> None:
     shop.run("vencejo", "erase", "--room", "other", "--all")
     same(sorted(row["id"] for row in messages(shop, FAILED) if row), [3, 5])
 
+    # A json column keeps the members' order, so a large `data` can separate the room from the offset.
+    shop.sql("ALTER TABLE vencejo_outbox ALTER payload TYPE json")
+    members = [("channel", "orders"), ("data", "x" * 2_000_000), ("offset", 1)]
+    for ordered in members, members[::-1]:
+        shop.sql("INSERT INTO vencejo_outbox VALUES (DEFAULT, 'message_edit', %s::json)", json.dumps(dict(ordered)))
+    until(lambda: len(messages(shop, FAILED)) == 5, "the failed rows")
+    shop.await_empty()
+    shop.run("vencejo", "erase", "--room", "orders", "--offset", "1")
+    same([row["id"] for row in messages(shop, FAILED) if row], [5])
+
 
 def failed_row_in_a_new_cluster(shop: Shop) -> None:
     """The row waits while the cluster passes through feature level 5."""
