@@ -96,7 +96,7 @@ package struct OutboxExchanges {
         var columns = OutboxColumns(table: numbers[0], types: numbers[1], revision: numbers[2])
         // `facts[3]` is `OPTIONS:FILE:IS_FROM_TRUNCATE` (`OutboxSQL.sequence`), or empty if the table has no sequence.
         if case let sequence = facts[3].split(separator: ":"), sequence.count == 3 {
-            columns.sequenceOptions = UInt32(truncatingIfNeeded: OutboxSQL.hash(String(sequence[0])))
+            columns.sequenceVersion = UInt32(truncatingIfNeeded: OutboxSQL.hash(String(sequence[0])))
             columns.sequenceFile = UInt32(sequence[1]) ?? 0
             columns.isSequenceFromTruncate = sequence[2] == "true"
         }

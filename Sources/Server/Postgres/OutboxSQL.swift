@@ -324,7 +324,7 @@ package struct OutboxSQL: Sendable {
             """
     }
 
-    /// Describes the sequence that belongs to the table, or to a table behind the view: its options, its data file, and
+    /// Describes the sequence that belongs to the table, or to a table behind the view: its version, its data file, and
     /// whether `TRUNCATE … RESTART IDENTITY` has made that file.
     ///
     /// That command gives new files to the sequence and to the table's TOAST table, in one transaction. An
@@ -333,8 +333,7 @@ package struct OutboxSQL: Sendable {
     private var sequence: String {
         """
         SELECT min((
-            SELECT ROW(seqtypid, seqstart, seqincrement, seqmax, seqmin, seqcache, seqcycle)::text
-                    || (SELECT relpersistence::text FROM pg_class WHERE oid = seqrelid)
+            SELECT pg_sequence.xmin::text || (SELECT relpersistence::text FROM pg_class WHERE oid = seqrelid)
                 || ':'::text || pg_relation_filenode(seqrelid) || ':'::text || EXISTS (
                     SELECT FROM pg_class AS toast
                     WHERE toast.oid = (SELECT reltoastrelid FROM pg_class WHERE oid = owned.refobjid)

@@ -201,14 +201,15 @@ def reused_id_after_setval(shop: Shop) -> None:
 def migration_in_a_savepoint(shop: Shop) -> None:
     """The rewritten row has a higher transaction ID than the GRANT, although it is older.
 
-    The sequence is restarted too, because only then does the row's age matter.
+    The sequence has to look restarted too, because only then does the row's age matter.
     """
     shop.open()
     shop.refuse_deletes()
     shop.commit("orders", 1)
     shop.await_messages("orders", [1])
     shop.kill()
-    shop.sql("DROP TRIGGER refuse ON vencejo_outbox; ALTER SEQUENCE vencejo_outbox_id_seq RESTART 100")
+    shop.sql("DROP TRIGGER refuse ON vencejo_outbox")
+    shop.sql("ALTER TABLE vencejo_outbox SET UNLOGGED; ALTER TABLE vencejo_outbox SET LOGGED")
     grant = "GRANT SELECT, SELECT (created_at) ON vencejo_outbox TO PUBLIC"
     shop.sql(f"BEGIN; SAVEPOINT step; {MIGRATIONS[0]}; RELEASE step; {grant}; COMMIT")
     shop.start()
@@ -218,14 +219,18 @@ def migration_in_a_savepoint(shop: Shop) -> None:
 
 def backfill_after_a_migration(shop: Shop) -> None:
     """An UPDATE makes the row newer than the migration, as an INSERT would."""
+    insert = """INSERT INTO vencejo_outbox VALUES (DEFAULT, 'publish', '{"channel":"orders","data":%d}', 0, '%s')"""
     shop.open()
-    allow_deletes = shop.refuse_deletes()
-    shop.commit("orders", 1)
-    shop.await_messages("orders", [1])
-    shop.sql(f"ALTER TABLE vencejo_outbox SET UNLOGGED; {MIGRATIONS[0]}; UPDATE vencejo_outbox SET partition = 1")
-    allow_deletes()
-    shop.await_empty()
-    same(messages(shop, "orders"), [1])
+    changes = ["ALTER SEQUENCE vencejo_outbox_id_seq AS bigint", "ALTER TABLE vencejo_outbox SET UNLOGGED"]
+    for number, change in enumerate(changes):
+        allow_deletes = shop.refuse_deletes()
+        shop.sql(insert % (number, PRECISE))
+        shop.await_messages("orders", list(range(number + 1)))
+        shop.sql(f"{change}; {MIGRATIONS[number]}; UPDATE vencejo_outbox SET partition = 1")
+        allow_deletes()
+        shop.sql("DROP FUNCTION refuse")
+        shop.await_empty()
+    same((messages(shop, "orders"), messages(shop, FAILED), len(messages(shop, MIGRATED))), ([0, 1], [], 2))
 
 
 def shifted_time_behind_a_view(shop: Shop) -> None:

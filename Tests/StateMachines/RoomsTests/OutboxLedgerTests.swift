@@ -175,9 +175,11 @@ extension Partition {
         #expect(!after.mayBeMigration(of: before))
         after.columns.isSequenceFromTruncate = false
         #expect(after.isAmbiguous(with: before), "SET LOGGED gives the sequence a new file too")
-        after.columns.sequenceOptions = 1
+        after.columns.sequenceVersion = 1
         #expect(after.mayBeMigration(of: before))
         #expect(after.isAmbiguous(with: before) == (time == 0), "ALTER SEQUENCE explains the new file")
+        after.columns.table = 2
+        #expect(after.isAmbiguous(with: before), "a restore")
     }
 
     /// Each case is whether the reader has seen the table empty, and whether the catalog shows a TRUNCATE.

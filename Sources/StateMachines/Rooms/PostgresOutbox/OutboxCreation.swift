@@ -13,9 +13,9 @@ package struct OutboxColumns: Equatable, Sendable {
     /// A hash of the type and the revision of `created_at`. If it has changed, a migration may have moved the rows'
     /// times, so a row may match a published one although their times are a time zone apart.
     package var createdAtVersion: UInt32 = 0
-    /// These two describe the sequence that generates the row IDs: a hash of its options, such as its type, and the
-    /// number of its data file (`pg_relation_filenode`). Both are 0 if there is no sequence.
-    package var sequenceOptions: UInt32 = 0
+    /// These two describe the sequence that generates the row IDs: a hash that changes with each `ALTER SEQUENCE`, and
+    /// the number of its data file (`pg_relation_filenode`). Both are 0 if there is no sequence.
+    package var sequenceVersion: UInt32 = 0
     package var sequenceFile: UInt32 = 0
     /// The catalog shows that `TRUNCATE … RESTART IDENTITY` has made `sequenceFile`, and that no `ALTER TABLE` has
     /// rewritten the table since.
@@ -28,11 +28,10 @@ package struct OutboxColumns: Equatable, Sendable {
     }
 
     /// Whether the sequence may have been restarted or restored, so that IDs may be in use again. PostgreSQL then gives
-    /// the sequence a new data file. A change of the sequence's options does that too, so a new file counts only if
-    /// the options are the same. `SET UNLOGGED` followed by `SET LOGGED` still looks like a restart, so this is no
-    /// proof that a row is new.
+    /// the sequence a new data file. Any `ALTER SEQUENCE` does that too, so a new file counts only if there has been
+    /// none. `SET UNLOGGED` followed by `SET LOGGED` still looks like a restart, so this is no proof that a row is new.
     func mayHaveRestartedIDs(since earlier: OutboxColumns) -> Bool {
-        sequenceOptions == earlier.sequenceOptions && sequenceFile != earlier.sequenceFile
+        sequenceFile != earlier.sequenceFile && (sequenceVersion == earlier.sequenceVersion || table != earlier.table)
     }
 
     /// Whether all rows that the table had at `earlier` are certainly gone.
@@ -133,7 +132,7 @@ package struct OutboxCreation: Equatable, Sendable {
     func encode(into writer: inout ByteWriter) {
         writer.writeVarints(step, UInt64(bitPattern: microseconds), columns.table, columns.types, columns.revision)
         writer.write(columns.createdAtVersion)
-        writer.writeVarints(UInt64(columns.sequenceOptions), UInt64(columns.sequenceFile))
+        writer.writeVarints(UInt64(columns.sequenceVersion), UInt64(columns.sequenceFile))
         writer.write(fingerprint ?? 0)
         writer.write(UInt8(isNew ? 1 : 0) | (isNewerThanSchema ? 2 : 0) | (columns.isSequenceFromTruncate ? 4 : 0))
     }
@@ -147,7 +146,7 @@ package struct OutboxCreation: Equatable, Sendable {
             revision: reader.readVarint()
         )
         columns.createdAtVersion = try reader.read()
-        columns.sequenceOptions = UInt32(truncatingIfNeeded: try reader.readVarint())
+        columns.sequenceVersion = UInt32(truncatingIfNeeded: try reader.readVarint())
         columns.sequenceFile = UInt32(truncatingIfNeeded: try reader.readVarint())
         let number: UInt64 = try reader.read()
         fingerprint = number == 0 ? nil : number
