@@ -64,23 +64,23 @@ final class CommandIntake {
         // Strip the content from such repeats, so that the erased message does not return to the log.
         owner.withState { state in
             guard state.erasures.count > 0, state.outboxReceiptCount > 0 else { return }
-            for row in message.commands.indices {
-                message.commands[row] = state.withoutRepeatedContent(message.commands[row])
+            for index in message.commands.indices {
+                message.commands[index] = state.withoutRepeatedContent(message.commands[index])
             }
         }
         guard !queues.isEmpty || owner.folds.writes.isSpilling || owner.withState({ $0.mayNeedLoading }) else {
             return gather(message.commands.indices, of: message)
         }
         let waiting = Waiting(message: message, deadline: context.now + CommandIntake.replayWait)
-        if let row = queues.firstIndex(where: { $0[0].message.relay == message.relay }) {
+        if let index = queues.firstIndex(where: { $0[0].message.relay == message.relay }) {
             // A relay raises `attempt` each time it resends all its unanswered commands. Dropping the older attempts
             // keeps the queue at about as many commands as the relay may have in flight.
-            while queues[row].count > 1, let last = queues[row].last, last.message.attempt < message.attempt,
+            while queues[index].count > 1, let last = queues[index].last, last.message.attempt < message.attempt,
                 last.whenGathered == nil
             {
-                queues[row].removeLast()
+                queues[index].removeLast()
             }
-            queues[row].append(waiting)
+            queues[index].append(waiting)
         } else {
             queues.append([waiting])
             advance()
@@ -96,7 +96,7 @@ final class CommandIntake {
     /// schedule another sweep when that command is in an entry.
     func afterWaitingCommands(_ action: @escaping () -> Void) {
         action()
-        for row in queues.indices { queues[row][queues[row].count - 1].whenGathered = action }
+        for index in queues.indices { queues[index][queues[index].count - 1].whenGathered = action }
     }
 
     /// Drops the waiting commands, because the owner no longer accepts writes. The relays still have them.
@@ -112,14 +112,14 @@ final class CommandIntake {
     func advance() {
         guard !queues.isEmpty else { return }
         var wanted: [SpillPlace] = []
-        for row in queues.indices {
-            while var waiting = queues[row].popFirst() {
+        for index in queues.indices {
+            while var waiting = queues[index].popFirst() {
                 if drain(&waiting) {
                     waiting.whenGathered?()
                     continue
                 }
-                queues[row].prepend(waiting)
-                if !isReading { wanted += missingBodies(in: queues[row]) }
+                queues[index].prepend(waiting)
+                if !isReading { wanted += missingBodies(in: queues[index]) }
                 break
             }
         }

@@ -11,7 +11,7 @@ import Rooms
 /// the work of `LogSweep`. This type only requests erasures, and `ErasureKind` calls its work a *search*.
 ///
 /// A *copy* (see `MessageOrigin`) is a dead letter, the record of a failed outbox row, or a Pusher client event that is
-/// queued for a webhook. In names such as `ErasedLetters`, *letter* stands for any of the three.
+/// queued for a webhook. In names such as `ErasedCopies`, *letter* stands for any of the three.
 package struct ErasureSweep {
     /// The most offsets in one erase request. This keeps the request short enough for a node to forward it.
     private static let offsetsPerRequest = 64
@@ -64,13 +64,13 @@ package struct ErasureSweep {
         var rewritten: Set<Int> = []
         // The search cannot find expired copies, whose bytes may still be in the log, so each partition with
         // copies also needs a rewrite. Requesting the rewrite leaves a *mark* in the partition's ledger
-        // (`ErasedLetters.mark`), by which later sweeps see that the rewrite need not be requested again.
+        // (`ErasedCopies.mark`), by which later sweeps see that the rewrite need not be requested again.
         //
         // Any later erasure, other than a mark, makes a mark outdated, and erasing copies is such an erasure. So if
         // the first round erases anything, a second round reads the ledgers again before the marks are written.
         for isLast in [isDryRun, true] {
             let ledgers = try await client.ledgers(partitions: partitions)
-            let erased = ErasedLetters(ledgers, subject: record, found: previewed)
+            let erased = ErasedCopies(ledgers, subject: record, found: previewed)
             // If nothing was ever erased, there are no copies to look for.
             guard record != nil || erased.erasureCount > 0 else { return }
             let found = try await search("letters", "", &client) { finding in

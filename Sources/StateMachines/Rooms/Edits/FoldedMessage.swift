@@ -117,9 +117,9 @@ struct FoldedMessage: Sendable {
 
     /// Returns why a change cannot be applied to this message, or nil if it can.
     ///
-    /// - Parameter piece: the body of the change, which is an edit, an append or a removal.
+    /// - Parameter changeBody: the body of the change, which is an edit, an append or a removal.
     /// - Parameter expected: the version that the message must have, or 0 to accept any.
-    func refusal(of piece: MessageBody, expected: UInt64, isFromBackend: Bool, maxBytes: Int, now: Timestamp)
+    func refusal(of changeBody: MessageBody, expected: UInt64, isFromBackend: Bool, maxBytes: Int, now: Timestamp)
         -> PublishOutcome?
     {
         let body: ArraySlice<UInt8>
@@ -131,23 +131,23 @@ struct FoldedMessage: Sendable {
         case .lost: return .changeRefused(.expired)
         }
         // Only changes from feature level 6 on name their editor. Older ones keep the rules they were logged under.
-        let followsLevel6 = piece.change?.editor != nil
+        let followsLevel6 = changeBody.change?.editor != nil
         // A message whose time to live has passed can still be read from the history, so removing it stays allowed.
         let isStale = Publication(offset: offset, timestamp: timestamp, body: body).isStale(at: now)
-        if isStale, !(followsLevel6 && piece.change?.kind == .remove) { return .changeRefused(.expired) }
+        if isStale, !(followsLevel6 && changeBody.change?.kind == .remove) { return .changeRefused(.expired) }
         guard let message = try? MessageBody(decoding: body) else { return .changeRefused(.removed) }
-        let user: ArraySlice<UInt8> = piece.sender?.user ?? []
+        let user: ArraySlice<UInt8> = changeBody.sender?.user ?? []
         guard isFromBackend || !user.isEmpty && user == message.sender?.user else { return .changeRefused(.notOwn) }
         if followsLevel6, !isFromBackend, message.isLocked { return .changeRefused(.locked) }
         guard expected == 0 || expected == version else { return .changeRefused(.wrongVersion, number: version) }
-        var size = piece.change?.kind == .remove ? 0 : piece.payload.count
-        if piece.change?.kind == .append, followsLevel6, !piece.isJSON,
+        var size = changeBody.change?.kind == .remove ? 0 : changeBody.payload.count
+        if changeBody.change?.kind == .append, followsLevel6, !changeBody.isJSON,
             let bytes = FoldedMessage.binaryPayload(of: message)
         {
             size += bytes.count
-        } else if piece.change?.kind == .append {
-            guard piece.isJSON == message.isJSON, FoldedMessage.appendable(in: message) != nil,
-                let added = FoldedMessage.appendable(in: piece)
+        } else if changeBody.change?.kind == .append {
+            guard changeBody.isJSON == message.isJSON, FoldedMessage.appendable(in: message) != nil,
+                let added = FoldedMessage.appendable(in: changeBody)
             else { return .changeRefused(.notAppendable) }
             size = message.payload.count + added.count
         }
@@ -180,22 +180,22 @@ struct FoldedMessage: Sendable {
 
     /// Applies a change to this message, which must not be spilled.
     ///
-    /// - Parameter piece: the decoded body of `publication`, which is the change.
-    mutating func apply(_ piece: MessageBody, of publication: Publication) {
+    /// - Parameter changeBody: the decoded body of `publication`, which is the change.
+    mutating func apply(_ changeBody: MessageBody, of publication: Publication) {
         assert(place == nil, "a change needs the body in memory")
-        editor = piece.change?.editor
-        let keepsData = isChanged && piece.change?.kind == .append
-        let keepsTags = wasRetagged && piece.change?.replacesTags != true
+        editor = changeBody.change?.editor
+        let keepsData = isChanged && changeBody.change?.kind == .append
+        let keepsTags = wasRetagged && changeBody.change?.replacesTags != true
         hasEarlierChanges = editor != nil && (keepsData || keepsTags)
         version = publication.offset
         time = publication.timestamp
-        isGrowing = piece.change?.kind == .append
-        if piece.change?.replacesTags == true { wasRetagged = true }
+        isGrowing = changeBody.change?.kind == .append
+        if changeBody.change?.replacesTags == true { wasRetagged = true }
         guard var body else { return }
         // Clearing `content` leaves `body` as the only reference to its bytes, so an append does not copy them.
         content = .removed(sender: .unknown)
-        if piece.change?.kind != .remove {
-            FoldedMessage.apply(piece, to: &body)
+        if changeBody.change?.kind != .remove {
+            FoldedMessage.apply(changeBody, to: &body)
             content = .resident(body)
         } else if editor != nil, let message = try? MessageBody(decoding: body[...]) {
             // Remember the sender for erasure (see `Content.removed`). Some messages from `/ws` name their user only in
@@ -206,8 +206,8 @@ struct FoldedMessage: Sendable {
         }
     }
 
-    private static func apply(_ piece: MessageBody, to body: inout [UInt8]) {
-        if piece.change?.kind == .append, !piece.isJSON, MessageBody.isJSON(body[...]),
+    private static func apply(_ changeBody: MessageBody, to body: inout [UInt8]) {
+        if changeBody.change?.kind == .append, !changeBody.isJSON, MessageBody.isJSON(body[...]),
             var message = try? MessageBody(decoding: body[...])
         {
             message.payload = binaryPayload(of: message) ?? []
@@ -215,18 +215,18 @@ struct FoldedMessage: Sendable {
             if message.tags.elementsEqual(ScalarMark.emptyTags) { message.tags = [] }
             body = message.encoded()
         }
-        if piece.change?.replacesTags == true, var message = try? MessageBody(decoding: body[...]) {
-            message.tags = piece.tags
+        if changeBody.change?.replacesTags == true, var message = try? MessageBody(decoding: body[...]) {
+            message.tags = changeBody.tags
             body = message.encoded()
         }
-        if piece.change?.kind != .append {
+        if changeBody.change?.kind != .append {
             guard var message = try? MessageBody(decoding: body[...]) else { return }
-            message.payload = piece.payload
-            message.isJSON = piece.isJSON
+            message.payload = changeBody.payload
+            message.isJSON = changeBody.isJSON
             body = message.encoded()
-        } else if !piece.isJSON {
-            body.append(contentsOf: piece.payload)
-        } else if let added = appendable(in: piece), let end = body.lastIndex(of: quote) {
+        } else if !changeBody.isJSON {
+            body.append(contentsOf: changeBody.payload)
+        } else if let added = appendable(in: changeBody), let end = body.lastIndex(of: quote) {
             body.removeLast(body.count - end)
             body.append(contentsOf: added)
             body.append(quote)

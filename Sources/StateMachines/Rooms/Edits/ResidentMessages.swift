@@ -66,12 +66,12 @@ struct ResidentMessages: Sendable {
 
     /// Applies a change to the message at `offset`. Returns false if that message is not here.
     ///
-    /// - Parameter piece: the decoded body of `publication`, which is an edit, an append or a removal.
-    mutating func apply(_ piece: MessageBody, of publication: Publication, to offset: UInt64) -> Bool {
+    /// - Parameter changeBody: the decoded body of `publication`, which is an edit, an append or a removal.
+    mutating func apply(_ changeBody: MessageBody, of publication: Publication, to offset: UInt64) -> Bool {
         guard let index = row(of: offset) else { return false }
         let former = rows[index].version
         bodyBytes -= rows[index].size
-        rows[index].apply(piece, of: publication)
+        rows[index].apply(changeBody, of: publication)
         bodyBytes += rows[index].size
         marks.remove(at: marks.firstSorted { $0.version >= former })
         marks.append(Mark(version: publication.offset, offset: offset, time: publication.timestamp))

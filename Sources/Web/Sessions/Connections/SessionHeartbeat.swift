@@ -32,14 +32,14 @@ struct SessionHeartbeat {
 
     /// The heartbeat that the session uses.
     var inUse: Heartbeat {
-        let row = session.heartbeatChoice.namespace
-        return (row < 0 ? nil : edge.namespaces[row].heartbeat) ?? edge.heartbeat
+        let namespace = session.heartbeatChoice.namespace
+        return (namespace < 0 ? nil : edge.namespaces[namespace].heartbeat) ?? edge.heartbeat
     }
 
     /// The client has joined a room of this namespace. Switches to the namespace's heartbeat if that is tighter.
-    func joined(namespace row: Int32) {
-        guard let wanted = edge.namespaces[row].heartbeat, wanted.isTighter(than: inUse) else { return }
-        session.heartbeatChoice.namespace = row
+    func joined(namespace: Int32) {
+        guard let wanted = edge.namespaces[namespace].heartbeat, wanted.isTighter(than: inUse) else { return }
+        session.heartbeatChoice.namespace = namespace
         // The tighter interval may make the next ping earlier. The deadline for a pending pong stays the same.
         guard session.pings.next < .distantFuture else { return }
         session.pings.next = min(session.pings.next, edge.now + wanted.pingInterval)
@@ -47,8 +47,8 @@ struct SessionHeartbeat {
     }
 
     /// The client has left a room of this namespace. Chooses again if the session was using that namespace's heartbeat.
-    func left(namespace row: Int32) {
-        if edge.namespaces[row].heartbeat == inUse { chooseTightest() }
+    func left(namespace: Int32) {
+        if edge.namespaces[namespace].heartbeat == inUse { chooseTightest() }
     }
 
     /// Chooses the tightest heartbeat afresh, from the node's and those of the session's rooms.

@@ -55,14 +55,14 @@ import Testing
         let ann = ErasureScope.user(UserKey(user: Array("ann".utf8)))
         let scopes: [ErasureScope] = [ErasureScope.messages([2]), ErasureScope.room, ann]
         for (row, scope) in scopes.enumerated() {
-            let erased = ErasedLetters([ledger(scope)], subject: nil)
+            let erased = ErasedCopies([ledger(scope)], subject: nil)
             #expect(erased.covers(early))
             #expect(erased.covers(outer))
             // Later messages of a room or a user are not erased.
             let isCovered: Bool = row == 0
             #expect(erased.covers(late) == isCovered)
         }
-        let other = ErasedLetters([ledger(.messages([3]))], subject: nil)
+        let other = ErasedCopies([ledger(.messages([3]))], subject: nil)
         #expect(!other.covers(early))
     }
 
@@ -99,25 +99,25 @@ import Testing
         for (row, scope) in scopes.enumerated() {
             var known = ErasureLedger()
             known.add(ErasureRecord(room: RoomName("$pusher:1:presence-x"), scope: scope, epochs: [0xab], before: 10))
-            let erased = ErasedLetters([known], subject: nil)
+            let erased = ErasedCopies([known], subject: nil)
             let isCovered: Bool = row < 3
             #expect(erased.covers(early) == isCovered)
             #expect(!erased.covers(late))
         }
-        let elsewhere = ErasedLetters([ledger(.messages([2]))], subject: nil)
+        let elsewhere = ErasedCopies([ledger(.messages([2]))], subject: nil)
         #expect(!elsewhere.covers(early))
     }
 
     @Test("the log of a dead letter room is rewritten once for the erasures so far")
     func marks() {
         var known = ledger(.messages([2]))
-        let first = ErasedLetters([known], subject: nil).mark(of: 0)
+        let first = ErasedCopies([known], subject: nil).mark(of: 0)
         #expect(!first.isPresent)
         known.add(ErasureRecord(room: first.room, scope: .messages([]), epochs: []))
-        let second = ErasedLetters([known], subject: nil).mark(of: 0)
+        let second = ErasedCopies([known], subject: nil).mark(of: 0)
         #expect(second.isPresent)
         known.add(ErasureRecord(room: RoomName("a"), scope: .messages([3]), epochs: [0xab]))
-        let third = ErasedLetters([known], subject: nil).mark(of: 0)
+        let third = ErasedCopies([known], subject: nil).mark(of: 0)
         #expect(!third.isPresent)
     }
 

@@ -4,7 +4,7 @@ import Rooms
 
 /// Tells from the ledgers of all partitions which dead letters have copies of erased messages, and which logs may still
 /// have expired ones.
-struct ErasedLetters: Sendable {
+struct ErasedCopies: Sendable {
     private let ledgers: [ErasureLedger?]
     private let origins: ErasedOrigins
     /// This and the next three are for copies from below feature level 6.
