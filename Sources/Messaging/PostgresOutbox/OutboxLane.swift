@@ -17,14 +17,15 @@ struct OutboxLane {
     }
 
     /// The rows for which the partition may hold *receipts*, by which it recognizes steps that it has already answered.
-    /// The partition can forget a receipt once its row has left the table.
+    /// Each step carries the *floor*, the table's lowest id, and the partition forgets the receipts of rows below it.
+    /// A partition that gets no more steps needs a separate command to forget the rest (`beginForgetting`).
     private enum Receipts {
         case forgotten
         case upTo(id: Int64)
 
-        /// A former reader may have left receipts of any row, so the receipts must stay until the table is empty.
-        /// `beginForgetting` waits until the id in `upTo` is below the *floor*, the table's lowest id. An empty table's
-        /// floor is `.max`, and no other floor is above `.max - 1`.
+        /// A former reader may have left receipts of any row, so that command waits until the table is empty.
+        /// `beginForgetting` waits until the id in `upTo` is below the floor. An empty table's floor is `.max`, and no
+        /// other floor is above `.max - 1`.
         static let unknown = Receipts.upTo(id: .max - 1)
     }
 

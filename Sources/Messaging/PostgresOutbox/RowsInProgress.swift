@@ -30,9 +30,10 @@ struct RowsInProgress {
                 // The row was finished before the migration. The reader skips it, and logs it as a repeat.
                 if isMigrated, progress.isDone { progress.isRepeat = true }
                 // The row is not ambiguous, so it is very likely the known one. But it could be a new row that reuses
-                // the ID if its `created_at` differs, or if the sequence that generates the IDs has a new data file, as
-                // after `ALTER SEQUENCE … RESTART`. The reader then records the row in `$outbox-migrated:NAME`, so that
-                // skipping its steps does not lose its content.
+                // the ID if its `created_at` differs, or if the sequence that generates the IDs has a new data file.
+                // PostgreSQL makes a new file for `ALTER SEQUENCE … RESTART`, but also for harmless changes. In either
+                // case, the reader records the row in `$outbox-migrated:NAME`, so that skipping its steps does not lose
+                // its content.
                 if let earlier = known.creation, row.creation?.mayBeNewRow(after: earlier) == true {
                     progress.noteUncertainMatch()
                 }

@@ -8,10 +8,10 @@ import Rooms
 ///
 /// Each partition records its erasures in a *ledger* (`ErasureLedger`). After an erasure, the partition's owner
 /// *rewrites* the log, which replaces the erased messages with tombstones and drops the expired ones. The rewrite is
-/// the work of `LogSweep`. This type only requests erasures, and `ErasureKind` calls its work a *search*.
+/// the work of `LogSweep`. This type only requests erasures, which have the kind `ErasureKind.search`.
 ///
-/// A *copy* (see `MessageOrigin`) is a dead letter, the record of a failed outbox row, or a Pusher client event that is
-/// queued for a webhook. In names such as `ErasedCopies`, *letter* stands for any of the three.
+/// A *copy* (see `MessageOrigin`) is a dead letter, the record of a failed or migrated outbox row, or a Pusher client
+/// event that is queued for a webhook. In names such as `ErasureAnswer.Letter`, *letter* stands for any kind of copy.
 package struct ErasureSweep {
     /// The most offsets in one erase request. This keeps the request short enough for a node to forward it.
     private static let offsetsPerRequest = 64
