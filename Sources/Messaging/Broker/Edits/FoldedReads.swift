@@ -95,9 +95,9 @@ final class FoldedReads {
         let wanted = page.wanted
         guard let first = wanted.first else {
             var reply = reply
-            // A message from before the room was editable may look like a change, for example if its publisher gave it
-            // the tag `vencejo.change`. `unambiguous` marks it as a folded message, so that no reader applies it to
-            // another one.
+            // Before the room was editable, a publisher may have given an ordinary message the tag `vencejo.change`,
+            // for example. A client would mistake that message for an edit. `unambiguous` marks such messages as
+            // `.folded`, which tells clients that they are whole messages.
             reply.publications = owner.withState { $0.unambiguous(page.publications, in: reply.room) }
             return context.send(.fetched(reply), to: waiting.node)
         }

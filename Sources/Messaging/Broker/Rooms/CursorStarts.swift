@@ -7,10 +7,11 @@ import Rooms
 /// a start is the `CursorUpdate` that creates it, at the position where the consumer subscribes. A later start would
 /// move the cursor forward, past messages that a session has been given but has not acknowledged.
 ///
-/// After sending a start, a hub looks the cursor up until it is stored. Suppose the hub has sent offset 9, but finds 7,
-/// which another attempt to subscribe has stored first. An owner before version 0.6.0 would still move the cursor to 9,
-/// so the hub keeps waiting for 9. A newer owner ignores the second start, so that wait would never end. That owner
-/// therefore sets `FetchReply.keepsFirstCursor` in its reply, and the hub stops waiting and begins after 7.
+/// A hub answers a new consumer's subscribe only once a lookup shows that the cursor is stored. Suppose that the hub
+/// sends a start at offset 9, but its lookup finds the cursor at 7, because another attempt to subscribe came first:
+/// - An owner before version 0.6.0 applies both starts, so the hub waits until the cursor is at 9.
+/// - A newer owner ignores the second start, so the cursor stays at 7. The owner says so by setting
+///   `FetchReply.keepsFirstCursor` in its reply to the lookup, and the hub begins the subscription after 7.
 ///
 /// This must work at every feature level, so two signals are encoded in messages that older nodes accept:
 /// - A relay marks an update as a start by sending it twice in one message.

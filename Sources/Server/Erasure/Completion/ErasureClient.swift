@@ -147,20 +147,21 @@ package struct ErasureClient: Sendable {
         }
     }
 
-    /// Sends each request to its node. A request asks a replica to *purge* log files that may still hold an erased
-    /// message: to save a snapshot, and delete the older files (`LogPurge`). Returns an obstacle for each node that has
-    /// failed to accept a request.
+    /// Sends each request to its node, and returns an obstacle for each node that has failed to accept one.
     ///
-    /// A key partition's log holds such a message if, for example, a script has published it. The partition numbers the
-    /// messages that it publishes, and a request's `messages` is the number of the last one to purge.
+    /// A request asks a replica to *purge* log files that may still hold an erased message: to save a snapshot, and
+    /// delete the older files (`LogPurge`). There are two kinds of request:
     ///
-    /// A request's `erasures` is the total number of erasures in all room partitions. The replica reports that total
-    /// once it has purged, so that it is not asked again until a further erasure raises the total. The request has 0
-    /// instead of the total if this purge may not cover all those erasures: the partition is on a standby, and has not
-    /// yet copied the primary up to the time at which they were counted.
+    /// - With `messages` above 0, it goes to a replica of a key partition, whose log has the commands that published to
+    ///   rooms, such as scripts. The partition numbers the messages that it publishes, and `messages` is the number of
+    ///   the last one to purge.
     ///
-    /// With `messages` 0, the request is instead for the replica's *former log* (`FormerLogProgress`): its log from
-    /// before it loaded a snapshot from the other region, or before a promotion gave it new epochs.
+    ///   `erasures` prevents needless purges. If the cluster has had 5 erasures, the request says 5. After the purge,
+    ///   the replica's status shows 5 (`KeyPurgeProgress.erasures`), and it is not asked again until there is a sixth.
+    ///   A standby's key partition may not have copied all the messages that those 5 concern. The request then says 0.
+    /// - With `messages` 0, it goes to a replica of rooms or keys that still has a *former log* (`FormerLogProgress`).
+    ///   That is the log from before the replica loaded a snapshot from the other region, or before a promotion. Such a
+    ///   log may hold writes that a forced promotion has lost, which no erasure can find in the replica's state.
     func send(_ requests: [KeyPurgeWatch.Request]) async -> [ErasureObstacle] {
         let failures: [Report] = await askEach { transport, node in
             var report = Report(node: node)

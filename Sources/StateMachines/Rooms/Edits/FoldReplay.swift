@@ -14,8 +14,8 @@ import Primitives
 package struct FoldReplay: Sendable {
     private enum Pass { case survey, fold }
 
-    /// A body above `FoldedMessage.spilledBytesMax` is written in parts of this size. Such a body stays in memory, but
-    /// only the owner has folded it, so the log has to carry it to the replicas, which join the parts.
+    /// A body above `FoldedMessage.spilledBytesMax` is too large to be spilled, so every replica keeps it in memory.
+    /// Only the owner runs the replay, so it sends such a body to the replicas through the log, in parts of this size.
     private static let partBytes = 1 << 20
 
     package let room: RoomName
