@@ -67,6 +67,7 @@ package struct ErasureJob {
         var summary = Summary()
         summary.dryRun = isDryRun
         summary.notChecked = ErasureJob.unchecked(for: subject)
+        // An outbox's `migratedRoom` holds the rows that were skipped as repeats after a database migration.
         for outbox in configuration.postgresOutboxes {
             summary.notChecked.append(
                 "PostgreSQL outbox \(outbox.name): its table, and the failed rows in \(outbox.failedRoom) "

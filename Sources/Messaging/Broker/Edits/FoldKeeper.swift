@@ -24,6 +24,7 @@ final class FoldKeeper {
     private static let entryClosingBytes = 8 << 10
     /// The bytes that a spill record usually takes in an entry, in addition to its bodies.
     private static let recordOverhead = 2 << 10
+    /// A replay reads the room's history in pages, which are limited to this many messages and bytes.
     private static let pageMessages = 1024
     private static let pageBytes = 512 << 10
     /// The wait after a round without progress.

@@ -44,7 +44,7 @@ final class CursorKeeper {
         let start = CursorStarts.start(in: message)
         if let start, hasCursor(for: start) || starts.isCreating(start) { return }
         // The message has no flag for a start, because older nodes must be able to read it. A relay marks a start by
-        // sending just two copies of the update (see `CursorStarts`). One copy goes into the log.
+        // sending the update twice, with nothing else in the message (see `CursorStarts`). One copy goes into the log.
         let updates = start.map { [$0] } ?? message
         let new = updates.filter { !hasCursor(for: $0) }
         failures.note(updates, at: context.now)
@@ -75,6 +75,8 @@ final class CursorKeeper {
 
     /// Holds a relay's request for a receipt, and answers it once the updates that `node` has sent are applied. Returns
     /// false if `node` has sent no updates since its last request, in which case the caller answers.
+    ///
+    /// - Parameter token: the relay's number for the request, which the receipt repeats.
     func holdReceipt(_ token: UInt64, for node: NodeID) -> Bool {
         let lastIndex = owner.replica.raft.lastIndex
         guard receipts.hold(token, for: node, unproposed: owner.unproposedEntries, lastIndex: lastIndex) else {

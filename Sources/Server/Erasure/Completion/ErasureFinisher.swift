@@ -52,7 +52,9 @@ package struct ErasureFinisher {
         self.logger = logger
     }
 
-    /// Works after each signal that `Broker.erasureVersion` has changed, until the task is cancelled.
+    /// Waits for a signal, finishes the erasures that are unfinished, and waits again, until the task is cancelled.
+    ///
+    /// - Parameter signals: yields when a shard's partitions may have new erasures to finish (`Broker.erasureVersion`).
     package mutating func run(_ signals: AsyncStream<Void>) async {
         for await _ in signals {
             while await node.erasureProgress().contains(where: isUnfinished), !Task.isCancelled {

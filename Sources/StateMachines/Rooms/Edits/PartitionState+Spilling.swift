@@ -10,7 +10,8 @@ extension PartitionState {
     /// Whether the partition's format allows spilling. If not, folded messages that do not fit into memory are dropped.
     package var canSpill: Bool { format >= PartitionFormat.spill }
 
-    /// True if changing a message may require reading the log, because a message is spilled or not folded yet.
+    /// True if changing a message may require reading the log, because a message is spilled (`logStart`) or not folded
+    /// yet (`firstIncomplete`).
     package var mayNeedLoading: Bool { folds.logStart != nil || folds.firstIncomplete != nil }
 
     /// About how many bytes a `LogSweep` of the whole log would copy to the log's end: the retained messages and the
@@ -25,6 +26,7 @@ extension PartitionState {
         case .eviction: folds.change(slot) { $0.evict(record.messages, to: index) }
         case .relocation: folds.change(slot) { $0.relocate(record.messages, to: index) }
         case .replay(let unfolded, let end, let erasuresAtStart):
+            // `unfolded` is the range of offsets that the room had yet to fold. This record covers those below `end`.
             // `erasuresAtStart` is the partition's number of erasures when the replay began. If the room has had an
             // erasure since then, the record may hold erased content. The record is then ignored, and the owner replays
             // again.
@@ -37,6 +39,8 @@ extension PartitionState {
                 folds.change(slot) { $0.receive(bytes, at: position) }
             }
         }
+        // If these are the partition's only spilled bodies, the log has to be kept from this entry on. The entry's time
+        // is noted with its index, for a `LogSweep` that begins here.
         folds.noteSpill(at: FoldedRooms.LogStart(index: index, clock: now))
         // `roomsTouched` measures the cost of applying entries, in rooms touched. Four messages count as one room.
         roomsTouched += record.messages.count / 4

@@ -5,9 +5,12 @@ import Primitives
 /// `ErasureRecord`s of past erasures.
 package struct ErasedOrigins: Sendable {
     private struct Room {
-        /// For each erased offset, the epochs in which it was erased. An epoch and an offset together name only one
-        /// message, so a match needs no comparison of times. It therefore also catches a copy that was made after the
-        /// erasure, such as a dead letter from a delivery that was still under way.
+        /// For each erased offset, the epochs under which a copy may name that message. There can be several, because a
+        /// room can get a new epoch and keep its messages, as in a forced promotion.
+        ///
+        /// An epoch and an offset together name only one message, so a match needs no comparison of times. It therefore
+        /// also catches a copy that was made after the erasure, such as a dead letter from a delivery that was still
+        /// under way.
         var epochs: [UInt64: Set<UInt64>] = [:]
         /// The time of the last erasure that selected individual messages of the room by their offsets. A source whose
         /// offset is unknown, such as a scheduled message, may have been one of them. To be safe, such a source counts
