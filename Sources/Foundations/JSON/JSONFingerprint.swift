@@ -2,8 +2,8 @@ import Primitives
 
 /// A hash of a JSON value that ignores how it is spelled: whitespace, escapes, the notation of numbers, the order of
 /// members, and all but the last of the members with one name. Converting an outbox table's `payload` column to
-/// PostgreSQL's `jsonb` can change these spellings. Each row keeps its fingerprint, so the cluster still recognizes the
-/// rows that it has already published.
+/// PostgreSQL's `jsonb` can change these spellings. The rows' fingerprints stay the same, so the cluster still
+/// recognizes the rows that it has already published.
 ///
 /// Fingerprints are stored in the replicated log (`OutboxCreation.fingerprint`), so the algorithm must never change.
 package enum JSONFingerprint {

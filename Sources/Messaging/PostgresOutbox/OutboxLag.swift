@@ -6,7 +6,7 @@ struct OutboxLag {
     private static let maxAgeMilliseconds: UInt64 = 1 << 40
 
     private var lastRead: Instant
-    /// The age of the oldest waiting row at `lastRead`. Nil if no row can be waiting.
+    /// The age of the oldest waiting row at `lastRead`. Nil if that read found no rows, until `noteDelay` is called.
     private var age: Interval?
     /// The first row of the last read.
     private var firstRow: OutboxRowKey?

@@ -16,7 +16,7 @@ package struct DeadLetterRooms: Sendable {
     private let pusherRoomPrefixes: [RoomName: [UInt8]]
     /// All rooms that get copies under this configuration. Each PostgreSQL outbox adds two: one for rows that can never
     /// be published (`failedRoom`), and one for rows that it skips because they are nearly certain to repeat a
-    /// published row, such as one whose `created_at` a migration has moved (`migratedRoom`).
+    /// published row, such as one whose `created_at` was shifted by a migration of the table (`migratedRoom`).
     let roomsWithCopies: Set<RoomName>
 
     package init(_ configuration: ClusterConfiguration) {
@@ -56,9 +56,9 @@ package struct DeadLetterRooms: Sendable {
             recognized
             ?? ErasureAnswer.Letter(offset: publication.messageOffset, timestamp: publication.timestamp, outline: "{}")
         letter.origin = origin
-        // `letter.event` describes a copied Pusher client event by its room, user and time, but has no offset. Any
-        // message that is later erased from that room might thus be the event, so this copy would be erased too. If the
-        // origin has a source in that room, rely on the source instead, which is more precise.
+        // `letter.event` describes a copied Pusher client event by its room, user and time, but has no offset. To be
+        // safe, `ErasedCopies` therefore erases the copy if any single message was erased from that room after the
+        // event was sent. A source in that room identifies the event more precisely, so drop `event` if there is one.
         if let event = letter.event, origin.sources.contains(where: { $0.room == RoomName(event.room) }) {
             letter.event = nil
         }

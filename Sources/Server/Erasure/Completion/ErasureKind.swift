@@ -8,8 +8,9 @@ import Rooms
 enum ErasureKind {
     /// A caller has asked for one message by its offset.
     case singleMessage
-    /// A caller has asked to erase a whole room, or a user. A user's record does not cover the messages that rooms
-    /// still retain (see `ErasureScope.user`). A search finds those, and its erasures have the kind `search`.
+    /// A caller has asked to erase a whole room, or a user. The erasure of a user covers only that user's scheduled and
+    /// expired messages (see `ErasureScope.user`). A search finds the messages that rooms still retain, and their
+    /// erasures have the kind `search`.
     case roomOrUser
     /// A search has found the messages, or has erased offset 0, which no message has, to force a rewrite of the
     /// partition's log. The rewrite removes the bytes of expired messages, which a search cannot find.

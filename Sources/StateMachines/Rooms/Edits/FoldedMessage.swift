@@ -11,7 +11,7 @@ struct FoldedMessage: Sendable {
         case resident([UInt8])
         /// The body is in the log, at this place.
         case spilled(SpillPlace)
-        /// The body is too large for a log entry, so `SpilledMessages` keeps it in memory. Only the copies of a message
+        /// The body exceeds `spilledBytesMax`, so `SpilledMessages` keeps it in memory. Only the copies of a message
         /// in a `SpillBlock` or a `SpillRecord` have this case.
         case oversized(size: Int)
         /// A change has removed the message. `sender` is the user who published the original, and is kept for erasure.
@@ -91,8 +91,8 @@ struct FoldedMessage: Sendable {
         }
     }
 
-    /// The message as a `SpillRecord` or a `SpillBlock` stores it: a body that is too large for the log is replaced by
-    /// its size.
+    /// The message as a `SpillRecord` or a `SpillBlock` stores it: a body above `spilledBytesMax` is replaced by its
+    /// size.
     var spilledForm: FoldedMessage {
         var message = self
         if size > FoldedMessage.spilledBytesMax { message.content = .oversized(size: size) }

@@ -5,10 +5,12 @@ import Primitives
 ///
 /// A *copy* is a message that the cluster has made from another, such as a dead letter. Its origin has `sources`.
 ///
-/// A client's message normally needs no origin, because `MessageBody.sender` names its user. But a message of the plain
-/// `/ws` protocol has no sender if its JSON does not name its true user and room, as in a broadcast, which has no room.
-/// Erasure then reads the `user` field of that JSON instead. If a publish hook may have replaced that field, the
-/// message gets an origin with only the user.
+/// A client's message normally needs no origin, because `MessageBody.sender` names its user. The exception comes from
+/// the plain `/ws` protocol, whose payloads have the fields `user` and `room`. If a message has a sender, its readers
+/// on `/ws` get these fields replaced with the true user and room. A message that this would alter is therefore stored
+/// without a sender: a broadcast, which has no `room`, or a message whose `user` a publish hook has changed. Erasure
+/// finds such a message by its `user` field. That field is unreliable after a publish hook, so a message that may have
+/// passed one also gets an origin, which holds only the true user.
 package struct MessageOrigin: Equatable, Sendable {
     /// A message whose content a copy contains.
     package struct Source: Equatable, Sendable {
