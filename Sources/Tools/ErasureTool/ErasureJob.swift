@@ -67,7 +67,8 @@ package struct ErasureJob {
         var summary = Summary()
         summary.dryRun = isDryRun
         summary.notChecked = ErasureJob.unchecked(for: subject)
-        // An outbox's `migratedRoom` holds the rows that were skipped as repeats after a database migration.
+        // A schema migration can change a row's `created_at`. If such a row still looks like one that was published
+        // already, the outbox skips the row, and keeps a copy in `migratedRoom`.
         for outbox in configuration.postgresOutboxes {
             summary.notChecked.append(
                 "PostgreSQL outbox \(outbox.name): its table, and the failed rows in \(outbox.failedRoom) "

@@ -8,7 +8,8 @@ import Rooms
 ///
 /// Each partition records its erasures in a *ledger* (`ErasureLedger`). After an erasure, the partition's owner
 /// *rewrites* the log, which replaces the erased messages with tombstones and drops the expired ones. The rewrite is
-/// the work of `LogSweep`. This type only requests erasures, which have the kind `ErasureKind.search`.
+/// the work of `LogSweep`. This type only requests erasures. They count as `ErasureKind.search`, which tells them apart
+/// from the erasures that an operator or a backend has asked for.
 ///
 /// A *copy* (see `MessageOrigin`) is a dead letter, the record of a failed or migrated outbox row, or a Pusher client
 /// event that is queued for a webhook. In names such as `ErasureAnswer.Letter`, *letter* stands for any kind of copy.

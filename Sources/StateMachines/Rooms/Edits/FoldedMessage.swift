@@ -11,8 +11,9 @@ struct FoldedMessage: Sendable {
         case resident([UInt8])
         /// The body is in the log, at this place.
         case spilled(SpillPlace)
-        /// The body exceeds `spilledBytesMax`, so `SpilledMessages` keeps it in memory. Only the copies of a message
-        /// in a `SpillBlock` or a `SpillRecord` have this case.
+        /// Stands in for a body above `spilledBytesMax` in a `SpillBlock` or a `SpillRecord`. Such a body is too large
+        /// to spill, so `SpilledMessages` keeps it in a separate table in memory. When the message is looked up,
+        /// `SpilledMessages` puts the body back, and returns the message as `.resident`.
         case oversized(size: Int)
         /// A change has removed the message. `sender` is the user who published the original, and is kept for erasure.
         /// For example, Ann publishes a message, a backend edits it, and it is removed. The edit is still in the log,

@@ -7,10 +7,12 @@ import Primitives
 /// An entry also gets a milestone if old messages were *moved* into it: by a `LogSweep`, which copies retained messages
 /// from the start of the log to its end, or by a takeover, which copies them from Redis mode.
 ///
-/// That milestone serves a later sweep that starts at this entry. A message's time is the partition's clock at its
-/// publish: the highest timestamp of any entry so far. A sweep has to keep that time, but does not read the entries
-/// before its start. It therefore normally takes the clock from the time of a message in its first entry. Moved
-/// messages keep their original, older times, so in their case the sweep takes the clock from the milestone.
+/// That milestone tells a later sweep the partition's *clock* at the entry: the highest timestamp of any entry so far.
+/// A message's time is the clock at its publish, so a sweep tracks the clock to give each copy its original time.
+///
+/// A sweep starts at the entry with the oldest retained message, and normally sets the clock to that message's time.
+/// This does not work for a moved message. If a message from 10:00 was moved to an entry at 12:00, the clock at that
+/// entry is 12:00, so the sweep takes the clock from the milestone.
 ///
 /// The log's *floor* is the oldest entry that may contain a retained message (`PartitionState.logFloor`).
 ///

@@ -1,9 +1,9 @@
 import Rooms
 
 /// Remembers which messages have passed a subscriber's filter, so that the subscriber gets the changes (edits, appends
-/// and removals) to those messages, and is spared the changes to all others. This serves subscriptions with
-/// `vencejo.filter_changes`, which have a filter and are *folded*: they start with whole messages that have their
-/// changes applied.
+/// and removals) to those messages, and is spared the changes to all others. A client asks for this with the
+/// subscription option `vencejo.filter_changes`. Such a subscription has a filter and is *folded*: it starts with whole
+/// messages that have their changes applied.
 struct ReceivedMessages {
     enum Verdict {
         case pass, skip
