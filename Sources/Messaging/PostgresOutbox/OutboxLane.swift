@@ -23,9 +23,9 @@ struct OutboxLane {
         case forgotten
         case upTo(id: Int64)
 
-        /// A former reader may have left receipts of any row, so that command waits until the table is empty.
-        /// `beginForgetting` waits until the id in `upTo` is below the floor. An empty table's floor is `.max`, and no
-        /// other floor is above `.max - 1`.
+        /// The partition may hold receipts of any row, for example from a former reader. It is told to forget them only
+        /// once the table is empty: `beginForgetting` needs a floor above this id, and only an empty table has the
+        /// floor `.max`.
         static let unknown = Receipts.upTo(id: .max - 1)
     }
 

@@ -10,9 +10,9 @@ package struct CleanFiles {
     /// The number of room partitions.
     private let partitions: Int
     private var rooms: ErasureWatch
-    /// Nil until the owners of all room partitions have reported their numbers of erasures. By their total, the
-    /// watch recognizes a replica that has been purged since the latest erasure. Stays nil if the total is 0, because
-    /// there is then nothing to purge.
+    /// Nil until the owners of all room partitions have reported their numbers of erasures, because `KeyPurgeWatch`
+    /// needs the total. If the total is 5, a replica of keys that reports a purge for 5 erasures is up to date.
+    /// Stays nil if the total is 0, because there is then nothing to purge.
     private var keys: KeyPurgeWatch?
 
     /// - Parameter since: a time on the nodes' clocks, from `ErasureClient.time`.

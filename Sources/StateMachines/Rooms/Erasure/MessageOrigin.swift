@@ -6,11 +6,13 @@ import Primitives
 /// A *copy* is a message that the cluster has made from another, such as a dead letter. Its origin has `sources`.
 ///
 /// A client's message normally needs no origin, because `MessageBody.sender` names its user. The exception comes from
-/// the plain `/ws` protocol, whose payloads have the fields `user` and `room`. If a message has a sender, its readers
-/// on `/ws` get these fields replaced with the true user and room. A message that this would alter is therefore stored
-/// without a sender: a broadcast, which has no `room`, or a message whose `user` a publish hook has changed. Erasure
-/// finds such a message by its `user` field. That field is unreliable after a publish hook, so a message that may have
-/// passed one also gets an origin, which holds only the true user.
+/// the plain `/ws` protocol, whose payloads have the fields `user` and `room`. An SDK client could forge these fields,
+/// so if a message has a sender, its readers on `/ws` get them replaced with the true user and room.
+///
+/// Some messages from `/ws` must reach readers without that replacement, and so are stored without a sender. One kind
+/// omits `room`, and goes to the broadcast room. Another has a `user` that a publish hook has changed. Erasure finds a
+/// message without a sender by its `user` field. That field is unreliable after a publish hook, so if such a message
+/// may have passed a hook, it also gets an origin, which holds only the true user.
 package struct MessageOrigin: Equatable, Sendable {
     /// A message whose content a copy contains.
     package struct Source: Equatable, Sendable {
