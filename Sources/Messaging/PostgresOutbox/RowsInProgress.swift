@@ -4,8 +4,9 @@ import Rooms
 /// more *steps*, such as the publish to one room of a broadcast.
 ///
 /// A schema migration of the table changes the digests that identify rows (`OutboxRowKey`). Below feature level 6,
-/// partitions would take a migrated row for a new one, and publish it again. The reader therefore recognizes the row by
-/// its `created_at` and the version of the table's columns (together, its `OutboxCreation`), and does not repeat the
+/// partitions would take a migrated row for a new one, and publish it again. The reader therefore remembers each row's
+/// `created_at` and the version of the table's columns (together, its `OutboxCreation`). When a row with the same ID
+/// has another digest, these show whether a migration explains the difference. If so, the reader does not repeat the
 /// steps whose outcome it already knows.
 struct RowsInProgress {
     private struct Entry {
@@ -19,8 +20,12 @@ struct RowsInProgress {
 
     /// Returns what has been done for the row so far, and remembers the row's current key and creation.
     ///
-    /// A row keeps the progress of the known row with its ID in two cases: it is unchanged and unfinished, or it is a
-    /// migration of the known row and not ambiguous. Any other row starts from the beginning.
+    /// If an earlier read found a row with the same ID, the *known* row, its progress carries over in two cases:
+    /// - The row is unchanged and unfinished.
+    /// - A schema migration has changed the known row into this one. If this could just as well be a new row that
+    ///   reuses the ID (`isAmbiguous`), the progress does not carry over.
+    ///
+    /// Any other row starts from the beginning.
     mutating func progress(of row: OutboxRow) -> OutboxBatch.Progress {
         var progress = OutboxBatch.Progress()
         if let known = entries[row.key.id] {
@@ -32,8 +37,8 @@ struct RowsInProgress {
                 // The row is not ambiguous, so it is very likely the known one. But it could be a new row that reuses
                 // the ID if its `created_at` differs, or if the sequence that generates the IDs has a new data file.
                 // PostgreSQL makes a new file for `ALTER SEQUENCE … RESTART`, but also for harmless changes. In either
-                // case, the reader records the row in `$outbox-migrated:NAME`, so that skipping its steps does not lose
-                // its content.
+                // case, the reader publishes a record of the row to the room `$outbox-migrated:NAME`, where `NAME` is
+                // the outbox's name. Skipping the row's steps then does not lose its content.
                 if let earlier = known.creation, row.creation?.mayBeNewRow(after: earlier) == true {
                     progress.noteUncertainMatch()
                 }

@@ -29,8 +29,8 @@ final class CommandIntake {
     private enum Step {
         /// Add the change to an entry, together with the body of its message if that is spilled.
         case gather(with: LoadedMessage?)
-        /// The change has to wait for another command about its message to be applied: one that spills the message, a
-        /// record of a `FoldReplay`, or an earlier `LoadedMessage`.
+        /// The change has to wait until one of these has been applied: the record that spills its message, the record
+        /// of a `FoldReplay` that folds its message, or an earlier change that carries the message's body.
         case wait
         /// The body of the change's message has to be read from the log first.
         case read(SpillPlace)

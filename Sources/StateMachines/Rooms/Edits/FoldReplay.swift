@@ -54,7 +54,8 @@ package struct FoldReplay: Sendable {
     package mutating func consume(_ page: [Publication], in state: inout PartitionState) -> [SpillRecord] {
         let wanted = page.prefix { [end = unfolded.upperBound] in $0.offset < end }
         // If the page starts after `next`, retention has removed publications, perhaps changes to the open messages.
-        // Those messages are therefore dropped. If a later change to one of them follows, the message becomes `.lost`.
+        // Those messages are therefore dropped. If a later change to one of them follows, `fold` has no body to apply
+        // it to, and marks the message as one that cannot be rebuilt (`.lost`).
         if wanted.first?.offset != next { open = [:] }
         next = wanted.last.map { $0.offset + 1 } ?? unfolded.upperBound
         guard pass == .fold else {
