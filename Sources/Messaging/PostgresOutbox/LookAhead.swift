@@ -73,7 +73,8 @@ struct LookAhead {
 
     /// Ends the pass, if there is one. The next may begin at once. Call it instead of `endPass` when the reader has to
     /// send the table's rows again from the start. The reader does that when the cluster reaches feature level 6, so
-    /// that the partitions learn each row's `OutboxCreation`, by which they recognize the row after a schema migration.
+    /// that the partitions learn each row's `created_at` and the version of the table's columns (`OutboxCreation`).
+    /// They need both to recognize the row after a schema migration.
     mutating func cancelPass() {
         if let pass { state = .scheduled(due: pass.due) }
     }

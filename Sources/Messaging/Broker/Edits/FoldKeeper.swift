@@ -30,9 +30,9 @@ final class FoldKeeper {
     /// The wait after a round without progress.
     private static let retryDelay = Interval.milliseconds(200)
 
-    /// The commands that write bodies of folded messages to the log, until the partition has applied those commands.
-    /// If a message is erased in the meantime, such a command puts its body back into the log. `LogSweeper`, which
-    /// rewrites the log to remove erased messages, therefore checks `FoldWrites.lowestErasureCount`.
+    /// The commands that write bodies of folded messages to the log, and are not applied yet. If a message is erased
+    /// while such a command waits, the command puts the erased body back into the log. When `LogSweeper` rewrites the
+    /// log to remove erased messages, the rewrite therefore counts only for erasures that precede all these commands.
     var writes = FoldWrites()
     /// Safe as `unowned`: the `RoomOwner` holds this object, and pending reads and jobs retain the `Replica`, which
     /// holds the `RoomOwner`.

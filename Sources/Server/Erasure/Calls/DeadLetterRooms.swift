@@ -5,8 +5,9 @@ import Rooms
 
 /// The rooms that get dead letters, and those in which Pusher client events wait for a webhook.
 ///
-/// Erasure has to find the copies of messages in these rooms. A copy that was made below feature level 6 has no
-/// `MessageOrigin`, so this type recognizes it by its room and its content.
+/// Erasure has to find the copies of messages in these rooms. A copy normally has an *origin* (`MessageOrigin`), whose
+/// `sources` give the room and position of each message that it contains. A copy that was made below feature level 6
+/// has no origin, so this type recognizes it by its room and its content.
 package struct DeadLetterRooms: Sendable {
     private static let webhookPrefix = "$webhook:"
 
@@ -58,7 +59,8 @@ package struct DeadLetterRooms: Sendable {
         letter.origin = origin
         // `letter.event` describes a copied Pusher client event by its room, user and time, but has no offset. To be
         // safe, `ErasedCopies` therefore erases the copy if any single message was erased from that room after the
-        // event was sent. A source in that room identifies the event more precisely, so drop `event` if there is one.
+        // event was sent. If one of `origin.sources` names that room, the origin identifies the event more precisely,
+        // so drop `letter.event`.
         if let event = letter.event, origin.sources.contains(where: { $0.room == RoomName(event.room) }) {
             letter.event = nil
         }
