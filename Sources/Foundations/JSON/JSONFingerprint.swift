@@ -1,15 +1,15 @@
 import Primitives
 
 /// A hash of a JSON value that ignores how it is spelled: whitespace, escapes, the notation of numbers, the order of
-/// members, and all but the last of the members with one name. Converting an outbox table's `payload` column to
-/// PostgreSQL's `jsonb` can change these spellings. The rows' fingerprints stay the same, so the cluster still
-/// recognizes the rows that it has already published.
+/// members, and all but the last of the members with one name.
+///
+/// The PostgreSQL outbox uses it to recognize published rows after their `payload` column has been converted to
+/// `jsonb`, which can change the spelling.
 ///
 /// Fingerprints are stored in the replicated log (`OutboxCreation.fingerprint`), so the algorithm must never change.
 package enum JSONFingerprint {
-    /// The deepest nesting that is accepted. The input is the payload of a PostgreSQL outbox row: an API call that
-    /// wraps a message in further levels of JSON. The limit allows for those levels around a message of the maximum
-    /// depth.
+    /// The deepest nesting that is accepted. It leaves room for a message of the maximum depth, and for the API call
+    /// that wraps the message in an outbox row.
     private static let depthLimit = 2 * JSONScanner.maximumDepth
 
     /// Returns the fingerprint of the JSON value at the start of `text`, or nil if that value is malformed or nested

@@ -1,5 +1,5 @@
-/// Appends fields in Protobuf's wire format to a buffer. It writes every value that it is given, so callers leave out
-/// those that equal their defaults.
+/// Appends fields in Protobuf's wire format to a buffer. It writes every value that it is given, so callers must leave
+/// out default values themselves.
 package enum ProtobufWriter {
     @inlinable package static func field(_ number: UInt64, varint value: UInt64, _ out: inout [UInt8]) {
         append(varint: number << 3, to: &out)

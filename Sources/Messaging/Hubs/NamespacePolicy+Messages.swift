@@ -11,8 +11,8 @@ extension NamespacePolicy {
         return message.encoded()[...]
     }
 
-    /// Returns the command that stores a forwarded message in a room of this namespace. Key partitions forward
-    /// messages, such as those that Redis scripts publish. `stamp` lets the room's partition recognize a repeat.
+    /// Returns the command that stores a message from a key partition, such as one that a Redis script has published,
+    /// in a room of this namespace. `stamp` lets the room's partition recognize a repeat.
     package func command(forwarding body: ArraySlice<UInt8>, to room: RoomName, stamp: ForwardStamp) -> PublishCommand {
         var command = PublishCommand(room: room, body: addingTimeToLive(to: body))
         command.forward = stamp

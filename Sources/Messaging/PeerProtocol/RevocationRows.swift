@@ -5,9 +5,8 @@ extension RevocationTable {
     ///
     /// - Parameter period: how long the user's tokens may be valid, and so how long the record has to be kept.
     package func newRevocation(of user: [UInt8], for period: Interval, at now: Timestamp) -> RevocationRecord {
-        // A record revokes the tokens issued up to its `since`. Nodes notice a new revocation by its later `since`, so
-        // `since` must exceed that of the user's previous record. The previous `since` can be in the future, if it was
-        // raised to cover a token from an issuer whose clock is ahead.
+        // Nodes notice a new revocation by its later `since`. So `since` must exceed that of the user's previous
+        // record, which can be in the future.
         let since = max(now, (self[user]?.since ?? 0) + 1)
         return RevocationRecord(since: since, until: since + period.milliseconds)
     }

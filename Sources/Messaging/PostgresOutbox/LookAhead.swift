@@ -58,9 +58,8 @@ struct LookAhead {
         return pass.rowsRead < LookAhead.rowLimit
     }
 
-    /// Cancels the scheduled pass. Call it when a batch has held nothing back. That cannot happen during a pass,
-    /// because each batch then inherits the held rooms of the batch before it, and the reason why they are held back
-    /// (`OutboxBatch.delay`).
+    /// Cancels the scheduled pass. Call it when a batch has held nothing back. That cannot happen during a pass, in
+    /// which each batch inherits the held rooms of the one before.
     mutating func reset() {
         assert(!isSkippingHeldRows, "each batch of a pass inherits the delay of the one before")
         state = .idle
@@ -72,9 +71,7 @@ struct LookAhead {
     }
 
     /// Ends the pass, if there is one. The next may begin at once. Call it instead of `endPass` when the reader has to
-    /// send the table's rows again from the start. The reader does that when the cluster reaches feature level 6, so
-    /// that the partitions learn each row's `created_at` and the version of the table's columns (`OutboxCreation`).
-    /// They need both to recognize the row after a schema migration.
+    /// send the table's rows again from the start, as it does when the cluster reaches feature level 6.
     mutating func cancelPass() {
         if let pass { state = .scheduled(due: pass.due) }
     }

@@ -2,9 +2,9 @@ import JSON
 import Primitives
 import Rooms
 
-/// Finds the rooms that an invalid API call in an outbox row was meant for, and the messages that it was meant to
-/// change. The outbox publishes a record of such a row, with an excerpt of its payload, to the room of failed rows.
-/// Erasing one of the rooms or messages found here also erases that record.
+/// Finds the rooms and messages that an invalid API call in an outbox row was meant for. Erasure needs them: the outbox
+/// publishes a record of the failed row, with an excerpt of its payload. Erasing one of these rooms or messages also
+/// erases that record.
 ///
 /// The API's own decoder has rejected the call, which may be cut off, nested too deeply or have unknown members. This
 /// type reads only `channel`, `channels`, `offset` and the `commands` of a batch, and keeps what it has found before an
@@ -14,9 +14,8 @@ struct NamedRooms {
     private static let countMax = 16_384
     private static let nameBytesMax = 255
 
-    /// What was found, in the order of the payload. Each room appears once with the position `notStored`, which says
-    /// that the payload was meant for that room, but is not one of its messages. A call with an `offset`, such as an
-    /// edit, adds a further element for the message at that offset, with epoch 0 because the epoch is unknown.
+    /// What was found, in the order of the payload. Each room appears once, with the position `notStored`. A call with
+    /// an `offset`, such as an edit, also adds the message at that offset, with 0 for the unknown epoch.
     private(set) var sources: [MessageOrigin.Source] = []
     /// The room that the current call has named last. The call's `offset` is taken to be in this room.
     private var lastRoom: RoomName?
@@ -35,9 +34,8 @@ struct NamedRooms {
     var isComplete: Bool { nameCount > 0 && partlyReadMembers == 0 && !hasMissedName }
 
     init(in row: OutboxRow) {
-        // Of an oversized row, only the start (`payload`) and the end (`tail`) are fetched. Reading that start always
-        // ends in an error, so that error does not count as a missed name. The room and the offset may each be in
-        // either part, depending on whether they come before or after `data`.
+        // Only the start (`payload`) and the end (`tail`) of an oversized row are fetched, and either may have the room
+        // or the offset. Reading the start always ends in an error, which does not count as a missed name.
         if !read(row.payload), !row.isTruncated { hasMissedName = true }
         if row.isTruncated { _ = read(NamedRooms.lastMembers(in: row.tail)) }
     }

@@ -1,13 +1,12 @@
 /// Why rows of an outbox have to wait for a later read.
 enum OutboxDelay: Equatable {
-    /// Nothing has failed, so the delay is neither counted nor reported. The reader turns each row into *steps*,
-    /// requests such as a publish, and may send a step only after it has *claimed* the step's partition, which shuts
-    /// out other readers (see `OutboxLane`). The reader holds a step back in these cases:
+    /// Nothing has failed, so the delay is neither counted nor reported. A row's request, such as a publish, waits for
+    /// its partition in these cases (see `OutboxLane`):
     ///
-    /// - The claim is still unanswered.
+    /// - The reader has asked to *claim* the partition, which shuts out other readers, and has no answer yet.
     /// - The claim was granted after this batch of rows was read, so another reader may have published them already.
-    /// - This batch has sent the partition as many steps as it may. A timeout lowers that limit (`OutboxLane.admits`).
-    /// - The partition refused a step of the previous batch for a full disk, and this step would not free any space.
+    /// - This batch has sent the partition as many requests as it may.
+    /// - A full disk made the partition refuse a request of the previous batch, and this one would not free any space.
     case routine
     /// The database or the cluster has refused. The reason is reported to the operator.
     case error(String)

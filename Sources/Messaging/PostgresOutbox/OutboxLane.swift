@@ -1,9 +1,8 @@
 import Primitives
 import Rooms
 
-/// A *lane* is what the reader of a PostgreSQL outbox knows about one partition, and which steps it may send there.
-/// `OutboxPartitions` does the sending. A *step* is one request that a row of the outbox's table makes (`OutboxStep`),
-/// and a *batch* is one read of the table. Batches are numbered.
+/// Decides which steps the reader of a PostgreSQL outbox may send to one partition. A *step* is one request of a row in
+/// the outbox's table, such as a publish. A *batch* is one read of the table. Batches are numbered.
 ///
 /// Before it sends steps, the reader must *claim* the partition, which fences other readers. The lane is then *open*
 /// for batches that are read after the claim was granted. A temporary refusal closes the lane for the rest of the
@@ -17,15 +16,15 @@ struct OutboxLane {
     }
 
     /// The rows for which the partition may hold *receipts*, by which it recognizes steps that it has already answered.
-    /// Each step carries the *floor*, the table's lowest id, and the partition forgets the receipts of rows below it.
-    /// A partition that gets no more steps needs a separate command to forget the rest (`beginForgetting`).
+    ///
+    /// The partition forgets the receipts below the *floor*, the table's lowest id, which comes with each step. A
+    /// partition that gets no more steps needs a separate command to forget the rest (`beginForgetting`).
     private enum Receipts {
         case forgotten
         case upTo(id: Int64)
 
-        /// The partition may hold receipts of any row, for example from a former reader. It is told to forget them only
-        /// once the table is empty: `beginForgetting` needs a floor above this id, and only an empty table has the
-        /// floor `.max`.
+        /// The partition may hold receipts of any row, for example from a former reader. They are forgotten only once
+        /// the table is empty, because only an empty table has a floor (`.max`) above this id.
         static let unknown = Receipts.upTo(id: .max - 1)
     }
 
@@ -38,10 +37,9 @@ struct OutboxLane {
         case awaiting(LogIndex)
     }
 
-    /// The random number of the latest claim, held or not. Each command to the partition has it in its `OutboxStamp`.
+    /// The random number of the latest claim, held or not. Each command to the partition carries it.
     private(set) var claimID: UInt64 = 0
-    /// Why steps wait while the lane is closed: an error to report to the operator, or `.routine` if nothing has
-    /// failed, as when the first claim is still unanswered.
+    /// Why steps wait while the lane is closed.
     private(set) var delay = OutboxDelay.routine
     /// How many steps the current batch has sent.
     private(set) var steps: UInt64 = 0
@@ -51,7 +49,7 @@ struct OutboxLane {
     /// have timed out are still queued, so repeating all of them would keep a slow partition overloaded forever.
     private var stepLimit = UInt64(UInt32.max)
     /// The number of the batch that follows a refusal for a full disk. That batch sends only steps that free space,
-    /// such as `history_remove`, which would otherwise wait forever behind the refused step.
+    /// such as `history_remove`. Otherwise they would wait forever behind the refused step.
     private var removalBatch: UInt64?
     private var receipts = Receipts.unknown
     private var standby = StandbyWait.copied
@@ -87,7 +85,7 @@ struct OutboxLane {
         delay = refusal.delay
     }
 
-    /// Closes the lane for the rest of `batch`, or until it is claimed again if another reader has fenced this one.
+    /// Closes the lane for the rest of `batch`. If another reader has fenced this one, the lane needs a new claim.
     ///
     /// - Parameter claimID: the claim under which the refused request was sent. An earlier claim's refusal is ignored.
     mutating func close(after refusal: OutboxRefusal, claimID: UInt64, in batch: UInt64) {

@@ -28,9 +28,10 @@ struct PendingDeletions {
         if waitsForStandby { kept.append(key) } else { ready.append(key) }
     }
 
-    /// Call it when the standby has the messages that it was asked about. Releases their rows for deletion, and begins
-    /// a round for the remaining kept rows. Returns true if any row was released. Call it to begin the first round too:
-    /// no row is awaited then, so none is released.
+    /// Ends the current round, if there is one, and begins a round for the remaining kept rows. Returns true if the
+    /// round that ended has released any rows for deletion.
+    ///
+    /// Call it to begin the first round, and whenever the standby has the messages that it was asked about.
     mutating func releaseAwaited() -> Bool {
         assert(awaited <= kept.count, "a row stays kept while the standby is asked about it")
         let released = awaited
@@ -41,8 +42,7 @@ struct PendingDeletions {
     }
 
     /// Returns at most `limit` rows for the next read to delete, and the IDs of all other rows, which the read skips.
-    /// `overdue` counts the skipped rows that do not wait for the standby: they exceed `limit`, or wait for a retry.
-    /// `OutboxReader` fetches no new rows while too many are overdue.
+    /// `overdue` counts the skipped rows that exceed `limit` or wait for a retry.
     mutating func plan(limit: Int, at now: Instant) -> (deleting: [OutboxRowKey], skipping: [Int64], overdue: Int) {
         if now >= nextRetry { ready += exchange(&undeleted, with: []) }
         let overdue: [OutboxRowKey] = undeleted + ready.dropFirst(limit)

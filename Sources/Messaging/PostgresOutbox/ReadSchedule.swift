@@ -54,8 +54,7 @@ struct ReadSchedule {
 
     /// Ends a read that need not be repeated. The next one is due at once, unless `isIdle`.
     ///
-    /// - Parameter isIdle: the read has found no new rows, and no finished rows are ready to be deleted. The next read
-    ///   would delete those (`PendingDeletions`).
+    /// - Parameter isIdle: the read has found no new rows, and no finished rows are ready for the next read to delete.
     mutating func endRead(isIdle: Bool, at now: Instant) {
         assert(state == .reading, "each read ends once")
         state = .waiting(until: isIdle ? now + pace.pause(at: now) : .zero, ifWoken: .zero)

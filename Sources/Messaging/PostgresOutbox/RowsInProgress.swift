@@ -3,11 +3,10 @@ import Rooms
 /// How far an `OutboxReader` has got with the rows that may still be in its table. Each row is an API call of one or
 /// more *steps*, such as the publish to one room of a broadcast.
 ///
-/// A schema migration of the table changes the digests that identify rows (`OutboxRowKey`). Below feature level 6,
-/// partitions would take a migrated row for a new one, and publish it again. The reader therefore remembers each row's
-/// `created_at` and the version of the table's columns (together, its `OutboxCreation`). When a row with the same ID
-/// has another digest, these show whether a migration explains the difference. If so, the reader does not repeat the
-/// steps whose outcome it already knows.
+/// Below feature level 6, partitions identify a row by a digest of its bytes, which a schema migration can change. They
+/// would then publish the row again. To prevent that, the reader remembers each row's *creation*: its `created_at` and
+/// the version of the table's columns. The creation shows whether a migration explains a changed digest. If so, the
+/// reader does not repeat the steps whose outcome it already knows.
 struct RowsInProgress {
     private struct Entry {
         let key: OutboxRowKey
@@ -22,8 +21,7 @@ struct RowsInProgress {
     ///
     /// If an earlier read found a row with the same ID, the *known* row, its progress carries over in two cases:
     /// - The row is unchanged and unfinished.
-    /// - A schema migration has changed the known row into this one. If this could just as well be a new row that
-    ///   reuses the ID (`isAmbiguous`), the progress does not carry over.
+    /// - The row is the known row after a schema migration, and `isAmbiguous` is false.
     ///
     /// Any other row starts from the beginning.
     mutating func progress(of row: OutboxRow) -> OutboxBatch.Progress {
@@ -34,11 +32,8 @@ struct RowsInProgress {
                 progress = known.progress
                 // The row was finished before the migration. The reader skips it, and logs it as a repeat.
                 if isMigrated, progress.isDone { progress.isRepeat = true }
-                // The row is not ambiguous, so it is very likely the known one. But it could be a new row that reuses
-                // the ID if its `created_at` differs, or if the sequence that generates the IDs has a new data file.
-                // PostgreSQL makes a new file for `ALTER SEQUENCE … RESTART`, but also for harmless changes. In either
-                // case, the reader publishes a record of the row to the room `$outbox-migrated:NAME`, where `NAME` is
-                // the outbox's name. Skipping the row's steps then does not lose its content.
+                // There may still be a small chance that this is a new row that reuses the ID. The reader then
+                // publishes a record of the row for the operator, so that skipping its steps does not lose its content.
                 if let earlier = known.creation, row.creation?.mayBeNewRow(after: earlier) == true {
                     progress.noteUncertainMatch()
                 }
@@ -48,9 +43,9 @@ struct RowsInProgress {
         return progress
     }
 
-    /// Whether the reader cannot tell what the row is: an earlier row whose `created_at` a migration has moved, or a
-    /// new row that reuses the earlier row's ID. All the row's steps are then sent, and the partitions decide, because
-    /// they know whether the earlier row was published.
+    /// Whether the reader cannot tell if a migration has moved an earlier row's `created_at`, or a new row reuses the
+    /// ID. The reader then sends all the row's steps. The partitions decide, because they know whether the earlier row
+    /// was published.
     ///
     /// For example, a move from 10:00:00 to 12:00:00 is ambiguous. A move from 10:00:00.123456 to 12:00:00.123456
     /// normally is not, because two different rows would hardly have the same microseconds.
@@ -58,9 +53,9 @@ struct RowsInProgress {
         entries[row.key.id]?.creation.flatMap { row.creation?.isAmbiguous(with: $0) } ?? false
     }
 
-    /// Called when the cluster reaches feature level 6. Reopens the finished steps for which a partition keeps an
-    /// `OutboxReceipt`, so that they are sent again and the partition adds the row's `OutboxCreation` to each receipt.
-    /// The partition recognizes a step by its receipt, so none takes effect twice.
+    /// Called when the cluster reaches feature level 6, at which partitions begin to store each row's creation. Reopens
+    /// the finished steps, so that the reader sends them again with the creation. Only steps with a *receipt* are
+    /// reopened: the partition recognizes them by it, so none takes effect twice.
     func repeatReceipts() { for entry in entries.values { entry.progress.repeatReceipts() } }
 
     /// Forgets the rows that are gone from the table, given the `page` that was read after deleting `keys`. A deletion

@@ -2,8 +2,8 @@ import Primitives
 
 /// The follower's side of replication: takes entries and commit indexes from the leader into the log.
 ///
-/// A replica that may have lost entries that it acknowledged is *faulty*. Ordinary appends repair it, so its
-/// `LogIntegrity` is kept here.
+/// A replica is *faulty* if it may have lost entries that it acknowledged. Ordinary appends repair it, and `integrity`
+/// tracks the repair.
 ///
 /// `RaftNode` has already accepted the sender of each message as the leader of `term`.
 struct Follower: Sendable {
@@ -60,8 +60,10 @@ struct Follower: Sendable {
         output.acknowledge(through: request.lastIndex, to: sender, term: term)
     }
 
-    /// Takes the commit index of a heartbeat. Until its repair has started in this term, a faulty replica instead asks
-    /// the leader to forget its acknowledgements, and to resend from the end of this log (`RaftLog.repairRequest`).
+    /// Takes the commit index of a heartbeat.
+    ///
+    /// A faulty replica whose repair has not started in this term asks for the repair instead: the leader is to forget
+    /// the replica's acknowledgements, and resend from the end of the replica's log.
     func learn(
         commit: LogIndex,
         from sender: NodeID,

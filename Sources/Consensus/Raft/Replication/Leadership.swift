@@ -35,8 +35,8 @@ struct Leadership: Sendable {
 
     /// Begins a term with its first entry, which contains `command` if there is one.
     ///
-    /// - Parameter command: normally nil. It is `CopyCommand.doubt` if this leader won only with the votes of replicas
-    ///   that may have lost entries. That command tells later leaders too that committed entries may be missing.
+    /// - Parameter command: normally nil. A leader that won only with the votes of replicas that may have lost entries
+    ///   passes `CopyCommand.doubt`, which warns later leaders that committed entries may be missing.
     mutating func start(term: Term, membership: Membership, command: [UInt8]?, log: inout RaftLog) {
         replicator.start(term: term, membership: membership, log: log)
         proposals.start(term: term, command: command, log: &log)
@@ -97,13 +97,12 @@ struct Leadership: Sendable {
         return true
     }
 
-    /// Sends the followers what they may receive now. The replicator may hold back, until `RaftNode.releaseDeferred`,
-    /// what no commit waits for: a new commit index, and entries for followers that the quorum does not need
+    /// Sends the followers what they may receive now. Messages that no commit waits for may be deferred
     /// (`RaftSettings.Deferral`).
     ///
-    /// Nothing is held back during a leadership transfer. Followers must also learn at once that the term's first entry
-    /// or a membership change is committed (`Proposals.urgentCommit`). Until a follower has been sent that commit
-    /// index, it gets everything without delay.
+    /// Nothing is deferred for a follower that has yet to be sent the commit index `urgentCommit`. Followers must learn
+    /// at once that the term's first entry or a membership change is committed. During a leadership transfer, `.max`
+    /// turns deferral off for all followers.
     mutating func replicate(log: inout RaftLog, output: inout RaftOutput) {
         let urgentCommit = transfer.target == nil ? proposals.urgentCommit : .max
         replicator.replicate(log: &log, urgentCommit: urgentCommit, output: &output)

@@ -1,5 +1,5 @@
-/// A summary of the rows of a leaf, a page or a whole `RevocationTable`, which saves reading them. That table holds
-/// the token revocations, with one row per user. It is a tree of 128 *pages*, each of which has 128 *leaves* of rows.
+/// A summary of the rows in a leaf, a page (a group of leaves) or a whole `RevocationTable`. It lets a search skip
+/// those rows without reading them.
 struct RevocationTotals: Equatable, Sendable {
     var count = 0
     /// The total size of the users' names and the encoded records.
@@ -42,8 +42,8 @@ struct RevocationLeaf: Equatable, Sendable {
         totals.digest = bytes.isEmpty ? 0 : RevocationLeaf.hash(bytes)
     }
 
-    /// Computes a leaf's digest, and the hash of a user's name that selects the user's leaf. Snapshots and standby
-    /// clusters depend on its results, so the algorithm must never change.
+    /// Hashes a leaf's bytes to get its digest, or a user's name to select the user's leaf. Snapshots and standby
+    /// clusters depend on the results, so the algorithm must never change.
     static func hash(_ bytes: [UInt8]) -> UInt64 {
         bytes.withUnsafeBytes { raw in
             var hash = UInt64(raw.count)

@@ -1,11 +1,12 @@
 /// Revokes a user's tokens.
 package struct RevocationRecord: Equatable, Sendable {
-    /// Tokens that were issued up to this time are revoked. In milliseconds since 1970. It is normally the time of the
-    /// revocation. If one of the user's connected clients has a token that is dated in the future, because its issuer's
-    /// clock is ahead, that client's node raises `since` to the token's issue time.
+    /// Tokens that were issued up to this time are revoked. In milliseconds since 1970.
+    ///
+    /// Normally the time of the revocation. If a connected client of the user has a token that is dated in the future,
+    /// the client's node replaces the record with one that covers that token.
     package let since: Timestamp
-    /// When the record may be removed: `since` plus the revocation's period, such as that of `vencejo revoke --for`. A
-    /// node that raises `since` raises this by as much. A revoked token that has not expired by then works again.
+    /// When the revocation ends: `since` plus its period, such as that of `vencejo revoke --for`. A revoked token that
+    /// has not expired by then works again.
     package let until: Timestamp
 
     package init(since: Timestamp, until: Timestamp) { (self.since, self.until) = (since, until) }

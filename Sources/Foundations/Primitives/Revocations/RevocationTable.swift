@@ -1,9 +1,10 @@
 /// The token revocations of up to a million users, with one row per user.
 ///
-/// Every version of the table is shared with other threads, so a change cannot be made in place. To keep the copying
-/// small, the table is a hash tree of 128 pages with 128 leaves each, of which a change copies one page and one leaf.
-/// Each page and leaf stores a digest of its rows, and the earliest time at which one of its revocations ends
-/// (`RevocationRecord.until`). A search for changed or ended rows can thus skip the pages and leaves that have none.
+/// Other threads share each version of the table, so a change has to make a copy. To keep that copy small, the table is
+/// a hash tree of 128 *pages* with 128 *leaves* each. A change copies one page and one leaf.
+///
+/// Each page and leaf stores a digest of its rows, and the earliest end of its revocations. A search for changed or
+/// ended rows uses these to skip whole pages and leaves.
 package struct RevocationTable: Equatable, Sendable {
     package typealias Row = (user: [UInt8], record: RevocationRecord)
     /// A user's new record, or nil to remove the user's row.
@@ -82,8 +83,8 @@ package struct RevocationTable: Equatable, Sendable {
     /// The earliest end among the revocations that are still in force at `time`. Nil if there are none.
     package func earliestExpiry(after time: Timestamp) -> Timestamp? {
         var first = Timestamp.max
-        /// If `end` is after `time`, counts it towards the result and returns true. False means that a page or leaf
-        /// whose earliest end is `end` has to be searched for revocations that end later.
+        /// Counts `end` towards the result if it is after `time`. Otherwise returns false, and the caller has to look
+        /// inside the page or leaf for later ends.
         func take(_ end: Timestamp) -> Bool {
             if end > time { first = min(first, end) }
             return end > time

@@ -5,10 +5,10 @@ import Rooms
 
 /// Maintains a partition's *folded* messages: those of editable rooms, with their changes applied. It has two jobs:
 ///
-/// - *Evicting* keeps the messages within their memory limit, by *spilling* the least recently changed ones. Their
-///   bodies go into the log in a `SpillRecord`, and replicas keep only their location in memory.
+/// - *Evicting* keeps the messages within their memory limit. It *spills* the least recently changed ones: their bodies
+///   go into the log in a *spill record*, and replicas remember only the location.
 /// - *Replaying* builds the folded messages that a room lacks, such as those from before it became editable. It reads
-///   the room's history and applies the changes (`FoldReplay`). The results reach the replicas as spill records too.
+///   the room's history and applies the changes. The results also reach the replicas in spill records.
 final class FoldKeeper {
     private enum Replaying {
         case idle
@@ -30,17 +30,15 @@ final class FoldKeeper {
     /// The wait after a round without progress.
     private static let retryDelay = Interval.milliseconds(200)
 
-    /// The commands that write bodies of folded messages to the log, and are not applied yet. If a message is erased
-    /// while such a command waits, the command puts the erased body back into the log. When `LogSweeper` rewrites the
-    /// log to remove erased messages, the rewrite therefore counts only for erasures that precede all these commands.
+    /// The commands that write bodies of folded messages to the log, and are not applied yet. Erasure has to know of
+    /// them, because such a command can put an erased body back into the log.
     var writes = FoldWrites()
     /// Safe as `unowned`: the `RoomOwner` holds this object, and pending reads and jobs retain the `Replica`, which
     /// holds the `RoomOwner`.
     private unowned let owner: RoomOwner
     private let context: ShardContext
     private let evicting = PacedTask(.timers)
-    /// True once this owner has added to a log entry the command that raises the partition to `PartitionFormat.spill`.
-    /// A partition's format is the version of its state machine's rules and snapshots. Lower formats cannot spill.
+    /// True once this owner has written the command that raises the partition to the format that allows spilling.
     private var hasRequestedSpillFormat = false
     private var nextSpill = Instant.zero
     private var replaying = Replaying.idle
@@ -53,8 +51,7 @@ final class FoldKeeper {
         context = owner.context
     }
 
-    /// True if the cluster's feature level allows spilling, but the partition has yet to apply the command that
-    /// raises it to `PartitionFormat.spill`.
+    /// True if the cluster's feature level allows spilling, but the partition's format does not yet.
     var awaitsFormat: Bool {
         context.featureLevel >= FeatureLevel.spilledFolds && owner.withState { $0.mayHaveChanges && !$0.canSpill }
     }
@@ -96,11 +93,11 @@ final class FoldKeeper {
         writes.add(subject, erasures: owner.withState { $0.erasures.count }, entries: owner.unproposedEntries)
     }
 
-    /// Adds a spill record to the owner's next log entry. A record of `entryClosingBytes` or more closes that entry, to
-    /// keep it short: reading one spilled message means reading its whole entry.
+    /// Adds a spill record to the owner's next log entry. A large record closes that entry to keep it short, because
+    /// reading one spilled message means reading its whole entry.
     ///
-    /// - Parameter subject: nil for a record that a `LogSweep` copies from the oldest part of the log. `writes` need
-    ///   not track those, because a rewrite for erasures never begins during a sweep.
+    /// - Parameter subject: nil for a record that a sweep moves out of the oldest part of the log (`LogSweep`). Such a
+    ///   record needs no tracking, because a rewrite of the log for erasures never begins during a sweep.
     func write(_ record: SpillRecord, as subject: FoldWrites.Subject?) {
         // Size the entry's buffer in advance. A buffer that grew by doubling could be half empty, and the log keeps it
         // in memory until the entry is flushed.
@@ -155,9 +152,8 @@ final class FoldKeeper {
         }
     }
 
-    /// Reads a page of the room's history, and passes it to `then`, or nil if the log could not be read. That call is a
-    /// job of the shard's `WorkBudget`, so it may wait for a later turn. It is skipped if the owner has stopped writing
-    /// in the meantime.
+    /// Reads a page of the room's history, and calls `then` with the page, or with nil if the log could not be read.
+    /// The call may come in a later turn. It is skipped if the owner has stopped writing in the meantime.
     private func read(_ room: RoomName, from: UInt64, then: @escaping ([Publication]?) -> Void) {
         let writePeriod = owner.writePeriod
         var isWanted: Bool { owner.acceptsWrites && owner.writePeriod == writePeriod }

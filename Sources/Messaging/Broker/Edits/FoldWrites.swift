@@ -1,20 +1,19 @@
 import Primitives
 import Rooms
 
-/// Tracks an owner's commands that write bodies of *folded* messages (messages with their edits applied) to the log,
-/// from when they are added to an entry until they are applied. See `FoldKeeper`.
+/// Tracks an owner's commands that write bodies of *folded* messages (messages with their edits applied) to the log. A
+/// command is *in flight* from when it is added to an entry until it is applied. See `FoldKeeper`.
 ///
-/// The owner uses this to avoid repeating a write, and to make sure that the log rewrite which removes erased messages
-/// (`RewriteSchedule`) does not miss a body that is still in flight.
+/// Tracking keeps the owner from repeating a write, and keeps erasure from missing a body that is still in flight.
 struct FoldWrites {
     enum Subject {
-        /// A `SpillRecord`, which *spills* folded messages: it moves their bodies from memory to the log. This one
-        /// covers the room's messages whose `FoldedMessage.version` is at most `lastVersion`.
+        /// A record that *spills* the room's folded messages, up to the version `lastVersion`. Spilling moves their
+        /// bodies from memory to the log.
         case spill(RoomName, lastVersion: UInt64)
         /// A change to a spilled message. The message's body was read from the log, and is written with the change.
         case load(ChangedMessage)
-        /// A spill record from a `FoldReplay`, which folds the part of a room's history that is not folded yet. Unlike
-        /// a `.spill`, the record adds messages that the replicas do not have in folded form.
+        /// A record of messages that were newly folded from a room's history. The replicas do not have them in folded
+        /// form yet.
         case replay
     }
 
@@ -44,8 +43,8 @@ struct FoldWrites {
     var isReplaying: Bool { replays > 0 }
     /// The partition's number of erasures when the oldest write in flight was added. Nil if nothing is in flight.
     ///
-    /// Suppose that a write was added after erasure 3, and carries a message that erasure 4 then erases. That write
-    /// will put the message back into the log. So a rewrite of the log that begins now covers only erasures 1 to 3.
+    /// A rewrite of the log that begins now covers only this many erasures. A write in flight could put back a message
+    /// that a later erasure has removed.
     var lowestErasureCount: UInt64? { writes.first?.erasures }
 
     func isSpilling(_ version: UInt64, of room: RoomName) -> Bool { version <= spills[room] ?? 0 }

@@ -6,21 +6,20 @@ import Rooms
 
 /// Answers the *folded reads* that an owner receives, which return messages with their changes applied. A read may wait
 /// for two reasons:
-/// - `FoldKeeper` has yet to *fold* the room's history, that is, to replay it and apply its changes.
+/// - The room's history is not *folded* yet: `FoldKeeper` still has to replay it and apply its changes.
 /// - The read needs bodies that are only in the log (*spilled*), and `loadsMax` log reads are already running.
 final class FoldedReads {
     private struct Waiting {
         let request: FetchRequest
         let node: NodeID
-        /// The read is dropped at this time, because by then the requesting node's relay will have sent the request
-        /// again.
+        /// When the read is dropped. By then, the requesting node will have sent the request again.
         let deadline: Instant
     }
 
     private static let loadsMax = 8
 
-    /// Unowned, because the `RoomOwner` holds this object. Pending log reads and jobs cannot outlive the `RoomOwner`,
-    /// because they retain the `Replica`, which holds the `RoomOwner`.
+    /// Safe as `unowned`: the `RoomOwner` holds this object, and pending reads and jobs retain the `Replica`, which
+    /// holds the `RoomOwner`.
     private unowned let owner: RoomOwner
     private let context: ShardContext
     /// Reads that wait until their room's history has been folded.
@@ -45,8 +44,8 @@ final class FoldedReads {
         awaitingLog = []
     }
 
-    /// Whether the room's folded messages may be incomplete: part of its history has yet to be folded, or the feature
-    /// level has risen and the partition has yet to adopt the format that spills messages.
+    /// Whether the room's folded messages may be incomplete. Either part of its history is not folded yet, or the
+    /// partition is about to adopt the format that allows spilling.
     private func isIncomplete(_ room: RoomName) -> Bool {
         owner.acceptsWrites && owner.folds.awaitsFormat || owner.withState { $0.unfoldedOffsets(of: room) } != nil
     }
@@ -95,9 +94,8 @@ final class FoldedReads {
         let wanted = page.wanted
         guard let first = wanted.first else {
             var reply = reply
-            // Before the room was editable, a publisher may have given an ordinary message the tag `vencejo.change`,
-            // for example. A client would mistake that message for an edit. `unambiguous` marks such messages as
-            // `.folded`, which tells clients that they are whole messages.
+            // A message from before the room was editable may look like an edit, for example if it has the tag
+            // `vencejo.change`. Mark such messages, so that clients treat them as whole messages.
             reply.publications = owner.withState { $0.unambiguous(page.publications, in: reply.room) }
             return context.send(.fetched(reply), to: waiting.node)
         }
@@ -107,10 +105,10 @@ final class FoldedReads {
             loads -= 1
             defer { while loads < FoldedReads.loadsMax, let next = awaitingLog.popFirst() { restart(next) } }
             guard owner.isServing, owner.term == term, let entries else { return }
-            // The page is outdated if, during the log read, an erasure may have reached the room, the first wanted
-            // entry was dropped from the log, or the partition was reset. A reset happens when a standby replaces its
-            // state with the primary's snapshot, or when a promotion starts new epochs. Each reset changes `resetAt` in
-            // the partition's `CopyState`, which tracks the copying between regions.
+            // Start again if one of these happened during the log read:
+            // - The partition was reset, by a snapshot from the other region or by a promotion that started new epochs.
+            // - An erasure may have reached the room.
+            // - The first wanted entry was dropped from the log.
             let isOutdated = owner.withState {
                 $0.copy.resetAt != resetAt || $0.erasures.mayConcern(reply.room, after: reply.erasures)
                     || first < $0.logFloor && entries.first?.index != first

@@ -3,9 +3,9 @@ import Keys
 import Primitives
 import Rooms
 
-/// A message that a script or transaction has published, on its way from the forwarding queue of a key partition to a
-/// stored room. `MessageForwarder` sends it there. A restore that changes the number of key partitions does not keep
-/// their queues, so `RestoredKeys` writes the message directly into the room's log instead.
+/// A message that a Redis script or transaction has published, on its way from a key partition's forwarding queue to a
+/// stored room. `MessageForwarder` normally delivers it. `RestoredKeys` does so in a restore that changes the number of
+/// key partitions.
 package struct ScriptMessage {
     /// An upper bound for the bytes that a publish command needs besides the room's name and the payload.
     private static let commandOverhead = 64
@@ -28,8 +28,8 @@ package struct ScriptMessage {
 
     /// Returns the stamp by which the room's partition recognizes a repeat.
     ///
-    /// - Parameter previous: the number of the message sent just before this one, if that is still unanswered, or 0.
-    ///   The room's partition takes this message only after it has stored or refused that one, which keeps their order.
+    /// - Parameter previous: the number of the preceding message if it is still unanswered, and otherwise 0. To keep
+    ///   the order, the room's partition takes this message only after it has stored or refused the preceding one.
     package func stamp(from source: PartitionID, previous: UInt64) -> ForwardStamp {
         ForwardStamp(source: source, stream: entry.stream, number: entry.number, previous: previous)
     }

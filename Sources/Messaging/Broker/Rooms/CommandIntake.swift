@@ -5,21 +5,20 @@ import Rooms
 
 /// Writes the commands of relays into an owner's next entries, in each relay's order.
 ///
-/// Replicas apply a *change* (an edit, append or removal of an earlier message) without reading the disk. If that
-/// message is *spilled*, so that its body is only in the log, the change waits until the owner has read the body, and
-/// the new entry carries both. The later commands of the same relay wait behind the change.
+/// A *change* (an edit, append or removal of an earlier message) may have to wait, and the later commands of its relay
+/// wait behind it. There are two reasons:
 ///
-/// A change also needs its message to be *folded*: kept with all its earlier changes applied. Older messages may not be
-/// folded yet, for example if their room has only just become editable. The owner then folds them from the room's
-/// history (`FoldReplay`), and writes the folded messages to the log in *records*. The change waits until the record
-/// with its message has been applied.
+/// - The message is *spilled*: its body is only in the log. Replicas never read the disk to apply an entry, so the
+///   owner reads the body and puts it into the same entry as the change.
+/// - The message is not yet *folded*, that is, kept with all its earlier changes applied. This happens, for example, in
+///   a room that has only just become editable. The owner first *replays* the room's history to fold the message.
 final class CommandIntake {
     private struct Waiting {
         let message: PublishStream
         /// The index of the first command of `message` that is not yet *gathered*: added to an entry of the owner.
         var next = 0
-        /// When the changes in `message` stop waiting for a `FoldReplay` of their room's history, which can take long.
-        /// They then go to the log anyway, and are refused with `.loading` if the replay has not reached their message.
+        /// When the changes in `message` stop waiting for a replay, which can take long. They then go to the log
+        /// anyway. A change is refused with `.loading` if the replay has not reached the message that it changes.
         let deadline: Instant
         /// Called once all commands of `message` are gathered. See `afterWaitingCommands`.
         var whenGathered: (() -> Void)?
@@ -29,8 +28,7 @@ final class CommandIntake {
     private enum Step {
         /// Add the change to an entry, together with the body of its message if that is spilled.
         case gather(with: LoadedMessage?)
-        /// The change has to wait until one of these has been applied: the record that spills its message, the record
-        /// of a `FoldReplay` that folds its message, or an earlier change that carries the message's body.
+        /// Wait until the change's message has been spilled, folded, or brought back into memory by an earlier change.
         case wait
         /// The body of the change's message has to be read from the log first.
         case read(SpillPlace)
@@ -42,8 +40,8 @@ final class CommandIntake {
     /// How many waiting commands are searched for bodies that can be read together.
     private static let lookAhead = 256
 
-    /// Unowned, because the `RoomOwner` holds this object. The owner still exists when a log read completes, because
-    /// the read holds the replica, and the replica holds the owner.
+    /// Safe as `unowned`: the `RoomOwner` holds this object, and a pending read retains the `Replica`, which holds the
+    /// `RoomOwner`.
     private unowned let owner: RoomOwner
     private let context: ShardContext
     /// One queue for each relay that has waiting commands. No queue is empty.
@@ -87,13 +85,11 @@ final class CommandIntake {
         }
     }
 
-    /// Calls `action` at once, and once more for each relay that has waiting commands, as soon as the last of those
-    /// commands is gathered. Replaces an earlier `action` that is waiting for the same command.
+    /// Calls `action` at once, and again each time a relay's currently waiting commands have all been gathered.
+    /// Replaces an earlier `action` that is waiting for the same command.
     ///
-    /// This serves keyed rooms that have one row for each client (`client_key = "client_id"`). When a node's process
-    /// has ended, `action` schedules a `ClientRowSweep`, which removes the rows of that node's clients once the owner's
-    /// entries so far are applied. A command that waits here could set such a row after the sweep, so `action` has to
-    /// schedule another sweep when that command is in an entry.
+    /// The owner uses this to remove the rows that a dead node's clients have set in keyed rooms. A waiting command
+    /// could set such a row again, so the removal has to be repeated after that command.
     func afterWaitingCommands(_ action: @escaping () -> Void) {
         action()
         for index in queues.indices { queues[index][queues[index].count - 1].whenGathered = action }
@@ -141,7 +137,7 @@ final class CommandIntake {
                 // A body that does not fit into an entry with the change is left out, and replicas refuse the change.
                 if let loaded = loaded?.fitting(beside: message.commands[end]) {
                     gather(waiting.next..<end, of: message)
-                    // Put the body and the change into one entry. `folds` notes that this body is in flight.
+                    // Put the body and the change into one entry, and track the body as in flight.
                     owner.folds.write(.load(target), bytes: loaded.body.count + message.commands[end].count) {
                         [end] batch in
                         batch.load(loaded)
@@ -195,8 +191,8 @@ final class CommandIntake {
             guard owner.acceptsWrites, owner.writePeriod == writePeriod else { return }
             var found = found
             let data = Dictionary((entries ?? []).map { ($0.index, $0.data) }) { first, _ in first }
-            // If a `LogSweep` has moved a body in the meantime, its old place may yield nil. `advance` then finds the
-            // new place, and reads that.
+            // If a body has moved within the log in the meantime, its old place may yield nil. `advance` then reads the
+            // new place.
             let last = max(wanted[0], entries?.last?.index ?? 0)
             for place in places where place.entry <= last {
                 found.updateValue(data[place.entry].flatMap { try? place.body(in: $0) }, forKey: place)

@@ -21,8 +21,8 @@ final class CursorKeeper {
         context = owner.context
     }
 
-    /// The partition's owner no longer accepts writes: its ownership has ended, or its cluster has stopped being the
-    /// primary. In the second case the owner goes on serving reads, and `ownershipEnded` is not called.
+    /// The owner no longer accepts writes: its ownership has ended, or its cluster is no longer the primary. The owner
+    /// in a former primary goes on serving reads, without a call of `ownershipEnded`.
     func writesStopped() { failures = RecentFailures() }
 
     func ownershipEnded() {
@@ -43,16 +43,13 @@ final class CursorKeeper {
         // because a later one could move the cursor past unacknowledged messages.
         let start = CursorStarts.start(in: message)
         if let start, hasCursor(for: start) || starts.isCreating(start) { return }
-        // The message has no flag for a start, because older nodes must be able to read it. A relay marks a start by
-        // sending the update twice, with nothing else in the message (see `CursorStarts`). One copy goes into the log.
+        // A start arrives as two copies of one update (see `CursorStarts`). Only one goes into the log.
         let updates = start.map { [$0] } ?? message
         let new = updates.filter { !hasCursor(for: $0) }
         failures.note(updates, at: context.now)
         if let node { receipts.noteCursors(from: node) }
         owner.gather { $0.cursors(updates) }
         // The new cursors exist only once their entry is applied. Until then, `starts` rejects further starts for them.
-        // That entry has no log index yet, but is the last of those that wait to be proposed. If three are waiting,
-        // `starts` learns the index from the third `noteProposed` that follows.
         for update in new { starts.noteCreation(update, unproposedEntries: owner.unproposedEntries) }
     }
 
@@ -105,8 +102,7 @@ final class CursorKeeper {
             reply.cursor = max(cursor, recent.position.offset)
             reply.failures = max(reply.failures, recent.details.failures)
         }
-        // Each cursor belongs to a user, unless it was stored in an older format that had no users. Such a cursor is
-        // assigned to the first user who subscribes with it.
+        // A cursor from an older format belongs to no user yet. Assign it to the first user who subscribes with it.
         if let claim = owner.state.claim(of: consumer, in: reply.room) { owner.gather { $0.cursors([claim]) } }
     }
 }

@@ -7,16 +7,13 @@ import Rooms
 /// a start is the `CursorUpdate` that creates it, at the position where the consumer subscribes. A later start would
 /// move the cursor forward, past messages that a session has been given but has not acknowledged.
 ///
-/// A hub answers a new consumer's subscribe only once a lookup shows that the cursor is stored. Suppose that the hub
-/// sends a start at offset 9, but its lookup finds the cursor at 7, because another attempt to subscribe came first:
-/// - An owner before version 0.6.0 applies both starts, so the hub waits until the cursor is at 9.
-/// - A newer owner ignores the second start, so the cursor stays at 7. The owner says so by setting
-///   `FetchReply.keepsFirstCursor` in its reply to the lookup, and the hub begins the subscription after 7.
+/// Owners before version 0.6.0 apply every start. A newer owner sets `FetchReply.keepsFirstCursor` when a subscriber's
+/// hub looks up the cursor. The flag tells the hub not to wait for a later start to move the cursor.
 ///
-/// This must work at every feature level, so two signals are encoded in messages that older nodes accept:
+/// Older nodes must be able to read all messages, so two signals use existing fields:
 /// - A relay marks an update as a start by sending it twice in one message.
-/// - A relay shows that it understands `FetchReply.keepsFirstCursor` by sending its cursor lookup, a `FetchRequest`,
-///   with `from` 0 and `limit` 1. The owner sets that flag only in the reply to such a lookup.
+/// - A relay shows that it understands `keepsFirstCursor` by looking up the cursor with `from` 0 and `limit` 1. The
+///   owner sets the flag only in the reply to such a lookup.
 struct CursorStarts {
     private struct Cursor: Hashable {
         let room: RoomName
@@ -56,7 +53,7 @@ struct CursorStarts {
     /// Whether a command that is not applied yet will create the update's cursor. `CursorKeeper` then drops a start.
     func isCreating(_ update: CursorUpdate) -> Bool { creating.contains(CursorStarts.cursor(of: update)) }
 
-    /// The owner has added `update` to an entry that it has yet to propose, and the update's cursor does not exist.
+    /// Notes that `update` will create its cursor. The owner has added it to an entry that is not proposed yet.
     ///
     /// - Parameter entries: how many entries wait to be proposed, including the one with this update.
     mutating func noteCreation(_ update: CursorUpdate, unproposedEntries entries: Int) {

@@ -5,9 +5,9 @@ import Rooms
 
 /// The rooms of one partition in which this node has subscribers. It passes their messages to the hubs, in order.
 ///
-/// Each room that any hub needs is *registered* with the partition's owner once for the whole node: the owner then
-/// sends this node the room's messages. This class knows the next offset of each room. If it notices a hole in the
-/// offsets, it asks the owner for the missing messages before it passes on any others.
+/// The node *registers* each room with the partition's owner, once for all hubs. The owner then sends this node the
+/// room's messages. If there is a hole in their offsets, this class fetches the missing messages before it passes on
+/// any others.
 final class RelayedRooms {
     private struct Room {
         enum State: Equatable {
@@ -92,8 +92,8 @@ final class RelayedRooms {
 
     // MARK: Registering rooms
 
-    /// Adds a hub and its `count` subscribers to the room. The hub gets `.registered` once the room is live, or, for a
-    /// best-effort room, once the relay is degraded.
+    /// Adds a hub and its `count` subscribers to the room. The hub gets `.registered` once the room is live. For a
+    /// best-effort room, it also gets that answer if no owner has been reachable for a while.
     func register(_ name: RoomName, hub: Int, count: Int32) {
         if rooms[name] == nil {
             rooms[name] = Room(isStored: isStored(name))
@@ -133,7 +133,7 @@ final class RelayedRooms {
         order.removeAll { rooms[$0] == nil || !seen.insert($0).inserted }
     }
 
-    /// Asks the owner for all later messages of the room, and for those since the room was last live here.
+    /// Asks the owner for the room's future messages, and for those that this node has missed since the room was live.
     private func register(_ name: RoomName) {
         // `order` also has rooms that no hub wants any more.
         guard let room = rooms[name] else { return }
@@ -189,9 +189,8 @@ final class RelayedRooms {
         // the room's delivery class earlier or later than this node.
         guard epoch != 0 else { return forward(name, epoch: 0, publications) }
         guard room.state == .live else { return }
-        // An empty list asks this relay to register again. The owner sends one if it shed messages because its link was
-        // saturated, if the room's history was reset, or if a Durable Streams request has created, closed or deleted
-        // the room's stream.
+        // An empty list asks this relay to register again. The owner sends one after it has shed messages on a
+        // saturated link, reset the room's history, or created, closed or deleted the room's Durable Stream.
         guard let first = publications.first, let last = publications.last else { return register(name) }
         if epoch == room.epoch, first.offset == room.next, last.offset &- first.offset == publications.count - 1 {
             rooms[name]?.next = last.offset + 1
@@ -221,9 +220,8 @@ final class RelayedRooms {
         if reply.status == .ok { registered(reply, room) } else { want(reply.room) }
     }
 
-    /// Registers the room again if the reply to a history read shows another epoch, so that the hubs get a
-    /// `resetNotice`. A hub that is catching up drops a reply of another epoch and waits for that notice, which would
-    /// otherwise come only with the room's next message.
+    /// Registers the room again if the reply to a history read shows another epoch. A hub that is catching up is then
+    /// stuck until it gets a `resetNotice`, which would otherwise come only with the room's next message.
     func noteEpoch(_ epoch: UInt64, of name: RoomName) {
         if let room = rooms[name], room.state == .live, room.epoch != epoch { want(name) }
     }
@@ -236,12 +234,10 @@ final class RelayedRooms {
             HubMessage.FormerEpoch(epoch: $0.epoch, end: $0.offset)
         }
         if !room.isStored, room.epoch != 0, room.epoch != reply.head.epoch {
-            // The room is best-effort according to this node's settings, and its epoch has changed. (The owner reports
-            // an epoch for every room.) Subscribers of a best-effort room have no position, so they need no
-            // `resetNotice`.
+            // A best-effort room has a new epoch. Its subscribers have no position, so they need no `resetNotice`.
             //
-            // The owner may already store the room's messages, for example if it has learned of a change of the
-            // delivery class before this node. Registering again from the first offset delivers those messages.
+            // The owner may already store the room's messages, if it has learned of a new delivery class before this
+            // node. Registering again from the first offset delivers those messages.
             rooms[name]?.epoch = reply.head.epoch
             rooms[name]?.next = reply.head.first
             notify(.resumed(name, epoch: reply.head.epoch, next: reply.head.first), hubs: room.hubs)
@@ -276,9 +272,9 @@ final class RelayedRooms {
     /// Returns the message that tells hubs that the room has a new epoch. The hubs then ask their clients to subscribe
     /// again.
     ///
-    /// With two regions, the message also says at which offset the old epoch ended. A client that resubscribes without
-    /// a position continues there, so it gets the messages that the new epoch already has. This matters at a forced
-    /// promotion, and when the primary deletes a room without knowing that the room has subscribers on the standby.
+    /// With two regions, the new epoch may already have messages, for example after a forced promotion. The notice then
+    /// also gives the offset at which the old epoch ended. A client that resubscribes without a position continues from
+    /// that offset, and so gets those messages.
     private func resetNotice(for room: Room, _ reply: FetchReply) -> HubMessage {
         guard context.control.region != nil else { return .roomReset(reply.room) }
         let position = Position(epoch: reply.head.epoch, offset: reply.lineage.end(of: room.epoch))

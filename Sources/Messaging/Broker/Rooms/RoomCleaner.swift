@@ -2,8 +2,8 @@ import Hubs
 import Primitives
 import Rooms
 
-/// Proposes, for a partition's owner, the commands that remove expired messages and those that delete empty rooms. Both
-/// kinds of work run in steps (`PacedTask`), within the shard's `WorkBudget`.
+/// Removes a partition's expired messages and deletes its empty rooms, by proposing commands for the owner. Both jobs
+/// run in steps, within the shard's `WorkBudget`.
 final class RoomCleaner {
     /// `unowned` is safe: `RoomOwner` holds this cleaner, and a step that waits for the budget holds the `RoomOwner`.
     private unowned let owner: RoomOwner
@@ -33,13 +33,13 @@ final class RoomCleaner {
     func expireIfDue() { if needsExpiry { expiring.request(for: owner, step: expire) } }
 
     /// Whether to propose the command that removes what has expired. Something must be due, so that an idle partition
-    /// writes no needless entries. These commands are normally at least `BrokerSettings.housekeeping` apart. In a
-    /// partition near its limit of rooms, that pause shrinks to one Raft tick. A partition that still has the format of
-    /// version 0.1.0 gets the command at every `housekeeping` interval, whether or not something is due.
+    /// writes no needless entries. Only a partition with the format of version 0.1.0 gets the command regardless.
     ///
-    /// The command also makes the partition forget relays that have long been silent, whose records it keeps to detect
-    /// repeated commands (`RelayStreams.expire`). So even if no message has expired, the command is proposed when it is
-    /// time to look for silent relays again (`Owner.isRelayCheckDue`).
+    /// The commands are at least `BrokerSettings.housekeeping` apart, or one Raft tick in a partition that is near its
+    /// limit of rooms.
+    ///
+    /// The command also makes the partition forget relays that have long been silent. It is therefore also due when it
+    /// is time to look for such relays.
     private var needsExpiry: Bool {
         let since = now - owner.lastHousekeeping
         if since >= context.settings.housekeeping {
@@ -64,8 +64,8 @@ final class RoomCleaner {
 
     // MARK: Deleting rooms
 
-    /// Call it after a change of owner or a lost link, when the owner may not know all rooms that have subscribers. No
-    /// room is deleted until the nodes have had time to register their rooms again.
+    /// Call it after a change of owner or a lost link, when the owner may not know which rooms have subscribers. No
+    /// room is deleted until the nodes have had time to report their subscribers again.
     func noteLostRegistrations() { deletions.noteLostRegistrations(at: now) }
 
     func ownershipEnded() { deletions.ownershipEnded() }
@@ -104,8 +104,8 @@ final class RoomCleaner {
             at: now,
             vacancy: context.settings.vacancy
         )
-        // `ending` lists the rooms to delete. A deletion changes the epoch that new rooms get, so `told` lists the
-        // rooms that do not exist yet, but whose epochs subscribers were already given. Those rooms keep their epochs.
+        // `ending` lists the rooms to delete. A deletion changes the epoch that new rooms get. `told` lists the
+        // exceptions: rooms that do not exist yet, but must keep the epoch that their subscribers were given.
         for command in commands { owner.gather { $0.end(command.ending, told: command.told) } }
         return visited
     }

@@ -50,8 +50,7 @@ final class TurnRunner {
                 break
             }
             if context.agenda.deliverMessages(to: router) { continue }
-            // The broker itself sends requests through the hub, for example to publish a script's messages or to read
-            // mirrored keys. `ownPublishReplies` and `ownKeyReplies` hold the answers to those requests.
+            // Handles the answers to the broker's own requests, such as the publishes of a script's messages.
             if !hub.ownPublishReplies.isEmpty {
                 let answers = hub.ownPublishReplies
                 hub.ownPublishReplies = []
@@ -62,8 +61,8 @@ final class TurnRunner {
                 context.completeKeyRequest(number, with: result)
                 continue
             }
-            // Sends changes of pattern subscriptions (`PSUBSCRIBE`) to the owners in this turn. Left to the tick, they
-            // would delay a client that waits for each subscription before it makes the next.
+            // Sends changes of pattern subscriptions (`PSUBSCRIBE`) to the owners now. Waiting for the tick would slow
+            // down a client that subscribes to one pattern at a time.
             hub.flushPatterns()
             if router.routeHubRequests() || context.agenda.flushRelays() { continue }
             guard context.agenda.pumpReplicas(with: driver) else { break }
@@ -72,7 +71,7 @@ final class TurnRunner {
         // Shares this shard's count of commands in flight with the other shards, and picks up theirs.
         hub.inFlight.exchange()
         appends.submit()
-        // Passes on the hub's events for client connections (`EdgeDirective`), such as replies and messages to deliver.
+        // Passes on the hub's output for client connections, such as replies and messages to deliver.
         guard hub.hasDirectives else { return }
         if context.output.edge.isEmpty {
             swap(&context.output.edge, &hub.directives)

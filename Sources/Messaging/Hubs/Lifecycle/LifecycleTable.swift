@@ -6,8 +6,8 @@ import Rooms
 /// each node, connection, room member and occupied room. A row stays until an event has reported its end, such as a
 /// connection's disconnect. See `LifecycleEvents`.
 ///
-/// The table also has a row for each `room_prefix` under which a Pusher app's webhook may have reported channels. After
-/// the app's prefix has changed, `PusherOccupancy` uses those rows to report the old prefix's channels as vacated.
+/// The table also remembers each `room_prefix` that a Pusher app's webhook may have used. If the app's prefix changes,
+/// the channels under the old prefix can then be reported as vacated (`PusherOccupancy`).
 package struct LifecycleTable {
     package let rows: KeyedTable
     /// The offset of the lifecycle room's last event.

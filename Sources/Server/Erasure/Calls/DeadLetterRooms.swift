@@ -16,8 +16,7 @@ package struct DeadLetterRooms: Sendable {
     /// Maps each Pusher app's `webhookRoom`, where its client events wait, to the app's `roomPrefix`.
     private let pusherRoomPrefixes: [RoomName: [UInt8]]
     /// All rooms that get copies under this configuration. Each PostgreSQL outbox adds two: one for rows that can never
-    /// be published (`failedRoom`), and one for rows that it skips because they are nearly certain to repeat a
-    /// published row, such as one whose `created_at` was shifted by a migration of the table (`migratedRoom`).
+    /// be published, and one for rows that it skips as repeats after a schema migration.
     let roomsWithCopies: Set<RoomName>
 
     package init(_ configuration: ClusterConfiguration) {
@@ -49,18 +48,14 @@ package struct DeadLetterRooms: Sendable {
         let recognized = letterByContent(publication, in: room)
         // A client's own message can have an origin too, which names only its user. That message is not a copy.
         guard let origin = MessageBody.origin(of: publication.body), origin.isOfCopy else { return recognized }
-        // The origin alone may not lead to the original. Suppose that B is a dead letter of message A, written below
-        // feature level 6 and so without an origin, and that this publication is a dead letter of B. Its origin names
-        // only B, while its content still names A. So keep `recognized`, and add the origin to it. If the content was
-        // not recognized, the `outline` (the JSON members that name the original) is empty.
+        // Keep what the content shows, because the origin alone may not lead to the original. If this is a dead letter
+        // of a dead letter that had no origin, only the content still names the original.
         var letter =
             recognized
             ?? ErasureAnswer.Letter(offset: publication.messageOffset, timestamp: publication.timestamp, outline: "{}")
         letter.origin = origin
-        // `letter.event` describes a copied Pusher client event by its room, user and time, but has no offset. To be
-        // safe, `ErasedCopies` therefore erases the copy if any single message was erased from that room after the
-        // event was sent. If one of `origin.sources` names that room, the origin identifies the event more precisely,
-        // so drop `letter.event`.
+        // `letter.event` identifies a Pusher client event only roughly, by room, user and time, so erasing another
+        // message could erase this copy too. Drop it if the origin names that room: the origin is more precise.
         if let event = letter.event, origin.sources.contains(where: { $0.room == RoomName(event.room) }) {
             letter.event = nil
         }
@@ -114,9 +109,8 @@ extension ErasureAnswer.Letter {
         else { return nil }
         let hasForm: Bool = ["attempts", "cause", "pub"].allSatisfy { (name: String) -> Bool in letter.has(name) }
         guard isInLetterRoom || hasForm && body.sender == nil else { return nil }
-        // Return nil for a dead letter that only reports a removal, so that erasure leaves the letter in its room. The
-        // letter has no content to erase, and its reader still has to learn that the message is gone. Erasure itself
-        // replaces messages with such removals.
+        // Erasure must keep a dead letter that only reports a removal. The letter has no content to erase, and its
+        // reader still has to learn that the message is gone.
         let copy: JSONMembers = letter.object("pub") ?? letter
         let isRemoval: Bool = copy.isTrue("removed") || copy.object("change")?.string("kind") == "remove"
         let hasContent: Bool = ["data", "b64data", "info"].contains { (name: String) -> Bool in copy.has(name) }

@@ -1,18 +1,18 @@
 import EventLoops
 import Primitives
 
-/// Waits until everything that was erased before `since` has left the files of a cluster's members. Also asks the
-/// members to purge two kinds of log that they do not purge by themselves (see `KeyPurgeWatch`): the logs of key
-/// partitions, whose commands may have published an erased message, and *former logs*. A former log is what a replica
-/// logged before it loaded a snapshot from the other region, or before a promotion gave it new epochs
-/// (`CopyState.resetAt`). That log may hold messages that the current state does not know.
+/// Waits until everything that was erased before `since` has left the files of a cluster's members.
+///
+/// Also asks the members to purge two kinds of log that they do not purge by themselves (see `KeyPurgeWatch`):
+/// - The logs of key partitions, whose commands may have published an erased message.
+/// - What a replica logged before it loaded a snapshot from the other region, or before a promotion gave it new epochs.
+///   That part of the log may hold messages that the current state does not know.
 package struct CleanFiles {
     /// The number of room partitions.
     private let partitions: Int
     private var rooms: ErasureWatch
-    /// Nil until the owners of all room partitions have reported their numbers of erasures, because `KeyPurgeWatch`
-    /// needs the total. If the total is 5, a replica of keys that reports a purge for 5 erasures is up to date.
-    /// Stays nil if the total is 0, because there is then nothing to purge.
+    /// Nil until the owners of all room partitions have reported how many erasures they have, because the watch needs
+    /// the total. Stays nil if the total is 0, because there is then nothing to purge.
     private var keys: KeyPurgeWatch?
 
     /// - Parameter since: a time on the nodes' clocks, from `ErasureClient.time`.
