@@ -13,8 +13,8 @@ package protocol ErasureHost: Sendable {
     var writer: LogWriter { get }
     var shards: Range<Int> { get }
 
-    /// Schedules `body` on the event loop of a shard. With its `OperatorRequests`, `body` can send requests to the
-    /// shard's hub that bypass the permissions and rate limits of clients.
+    /// Schedules `body` on a shard's event loop. Requests that `body` sends through `OperatorRequests` bypass the
+    /// permissions and rate limits of clients.
     func run(onShard shard: Int, _ body: @escaping @Sendable (Broker, OperatorRequests) -> Void)
 }
 

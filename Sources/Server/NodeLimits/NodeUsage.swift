@@ -10,7 +10,7 @@ package struct NodeUsage: Sendable {
     package let subscriptions = AtomicCount()
     /// The number of new replicas that the shards are filling with data (`BrokerSettings.parallelSyncsPerNode`).
     package let syncs = AtomicCount()
-    /// The number of shards that are comparing replicas, and therefore share `BrokerSettings.comparisonRate`.
+    /// The number of shards that are comparing replicas. They share one rate limit (`BrokerSettings.comparisonRate`).
     package let comparers = AtomicCount()
     /// The token bucket for `limits.upgrades_per_second`. It counts WebSocket upgrades, and the requests that open a
     /// session on `/sse` or a fallback transport.

@@ -67,8 +67,7 @@ package struct ErasureJob {
         var summary = Summary()
         summary.dryRun = isDryRun
         summary.notChecked = ErasureJob.unchecked(for: subject)
-        // A schema migration can change a row's `created_at`. If such a row still looks like one that was published
-        // already, the outbox skips the row, and keeps a copy in `migratedRoom`.
+        // The job cannot search an outbox's table, or the rows that the outbox copied to rooms below feature level 6.
         for outbox in configuration.postgresOutboxes {
             summary.notChecked.append(
                 "PostgreSQL outbox \(outbox.name): its table, and the failed rows in \(outbox.failedRoom) "
@@ -133,12 +132,9 @@ package struct ErasureJob {
     /// Lists the places where the nodes may have copies that the job neither finds nor waits for.
     static func unchecked(for subject: Subject?) -> [String] {
         var places = ["the logs of key partitions, for what Redis scripts published below feature level 5"]
-        // Dead letters from below feature level 6 are not marked as copies (`MessageOrigin`), so the search has to
-        // recognize them by their content. Any room may have been a `dead_letter_room` under an earlier configuration.
-        // The search therefore reads a room's 16 oldest messages, and reads on only if one is a dead letter. In a
-        // former dead-letter room, it misses:
-        // - all dead letters, if the room begins with 16 other messages;
-        // - expired dead letters, which cannot be read any more although their bytes may still be on disk.
+        // Dead letters from below feature level 6 can only be recognized by their content. Any room may once have been
+        // a `dead_letter_room`, so the search samples each room's 16 oldest messages, and reads on only if one is a
+        // dead letter. It misses dead letters that come later, and expired ones that are still on disk.
         places.append(
             "from below feature level 6: dead letters of a former webhook or dead_letter_room that have expired or "
                 + "follow other messages"
@@ -184,7 +180,7 @@ package struct ErasureJob {
         // letter could be published to a place that the sweep has already passed.
         for partition in targets {
             // A preview erases nothing. It counts the messages, and returns the room's current and former epochs. The
-            // record of a single message needs those, because a dead letter names its source by epoch and offset.
+            // epochs are needed to find a message's dead letters, which name it by epoch and offset.
             var answer = try await client.ask("preview", query, of: partition)
             if case .message = subject { epochs = answer.epochs }
             if !isDryRun { answer = try await client.ask("erase", query, of: partition) }

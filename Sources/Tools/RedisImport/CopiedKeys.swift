@@ -14,8 +14,8 @@ package struct CopiedKeys {
         fileprivate let value: CopiedValue?
     }
 
-    /// The most changes that `history` keeps. A target that has crashed loads an older snapshot. If that snapshot is
-    /// more changes behind than this, the export cannot check the target, and stops.
+    /// The most changes that `history` keeps. If a crash sets the target back further than this, the export cannot
+    /// check the target, and stops.
     private static let historyMax = 1_000_000
 
     /// By `KeyDigest.name`.
@@ -53,8 +53,8 @@ package struct CopiedKeys {
         return written.matches(found, at: time)
     }
 
-    /// Forgets a key. To check a restarted target, `FollowTarget` removes each key that it finds there from a copy of
-    /// these digests. The keys that remain in the copy are missing from the target.
+    /// Forgets a key. To find the keys that a restarted target lacks, remove those that it has from a copy of these
+    /// digests.
     package mutating func remove(_ key: KeyDigest) { values[key.name] = nil }
 
     /// Whether all remaining keys have expired by `time`, which explains why the target lacks them.

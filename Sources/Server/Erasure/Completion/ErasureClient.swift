@@ -10,8 +10,7 @@ package protocol ErasureTransport: Sendable {
 
     /// The members' names.
     var names: [String] { get }
-    /// True with `cluster.mode = "standalone"`, where a node runs as a cluster of one. `names` may then include nodes
-    /// of the configuration file that do not run.
+    /// True with `cluster.mode = "standalone"`. Only one node runs in that mode, although `names` may list more.
     var isStandalone: Bool { get }
 
     /// Finds out again who the members are.
@@ -19,7 +18,7 @@ package protocol ErasureTransport: Sendable {
     func send(_ path: String, isPost: Bool, to node: String, timeout: Interval) async throws(ErasureFailure) -> Response
 }
 
-/// Sends the requests of `ErasureCalls` to the nodes of one cluster.
+/// Sends erasure requests to the nodes of one cluster. `ErasureCalls` answers them.
 package struct ErasureClient: Sendable {
     /// A node's status, or why there is none.
     package struct Report: Sendable {
@@ -50,7 +49,7 @@ package struct ErasureClient: Sendable {
     /// The latest of the times that the nodes reported in the last `survey`.
     package var time: Timestamp { reports.compactMap { $0.status?.time }.max() ?? WallClock.now() }
 
-    /// Only the replicas of a standby report `completeUntil`, the time up to which they have copied the primary.
+    /// Whether the cluster is a standby. Only a standby's replicas report `completeUntil`.
     package var isStandby: Bool {
         reports.compactMap(\.status).flatMap(\.replicas).contains { $0.completeUntil != nil }
     }
@@ -149,19 +148,9 @@ package struct ErasureClient: Sendable {
 
     /// Sends each request to its node, and returns an obstacle for each node that has failed to accept one.
     ///
-    /// A request asks a replica to *purge* log files that may still hold an erased message: to save a snapshot, and
-    /// delete the older files (`LogPurge`). There are two kinds of request:
-    ///
-    /// - With `messages` above 0, it goes to a replica of a key partition, whose log has the commands that published to
-    ///   rooms, such as scripts. The partition numbers the messages that it publishes, and `messages` is the number of
-    ///   the last one to purge.
-    ///
-    ///   `erasures` prevents needless purges. If the cluster has had 5 erasures, the request says 5. After the purge,
-    ///   the replica's status shows 5 (`KeyPurgeProgress.erasures`), and it is not asked again until there is a sixth.
-    ///   A standby's key partition may not have copied all the messages that those 5 concern. The request then says 0.
-    /// - With `messages` 0, it goes to a replica of rooms or keys that still has a *former log* (`FormerLogProgress`).
-    ///   That is the log from before the replica loaded a snapshot from the other region, or before a promotion. Such a
-    ///   log may hold writes that a forced promotion has lost, which no erasure can find in the replica's state.
+    /// A request asks a replica to *purge* its log: to save a snapshot, and delete the older files. Those files may
+    /// still hold erased messages, even ones that a forced promotion has lost. `KeyPurgeWatch` decides which replicas
+    /// to ask.
     func send(_ requests: [KeyPurgeWatch.Request]) async -> [ErasureObstacle] {
         let failures: [Report] = await askEach { transport, node in
             var report = Report(node: node)
@@ -200,7 +189,7 @@ package struct ErasureClient: Sendable {
         guard !reports.contains(where: { $0.isTooOld }) else { return nil }
         guard partitions != nil else { throw ErasureFailure("no node says what was erased: \(failures)") }
         let number = Int(partition.rawValue)
-        // `applied` counts erasures. If the owner has applied none, there is no need to fetch its ledger.
+        // If the owner has applied no erasures, there is no need to fetch their list.
         for status in reports.compactMap(\.status) {
             for row in status.replicas where row.partition == number && row.isOwner && row.applied == 0 { return nil }
         }

@@ -5,17 +5,17 @@ import Logging
 import Primitives
 import Rooms
 
-/// Finishes erasures in the background, so that nobody has to run `vencejo erase`. It finds and erases the copies of
-/// the erased messages, such as dead letters (`ErasureSweep`), and waits until every member's files are *clean*, that
-/// is, free of erased messages. It then notes that in each partition's *ledger*, its list of erasures
-/// (`ErasureLedger`).
+/// Finishes erasures in the background, so that nobody has to run `vencejo erase`. It takes three steps:
 ///
-/// Every node has a finisher, but in a primary cluster only one finisher is active. It runs on the node that owns the
-/// lowest-numbered partition with unfinished erasures. The ledgers say what is left to do and each step may be
-/// repeated, so another node simply begins again after a failover.
+/// 1. Erase the copies of the erased messages, such as dead letters (`ErasureSweep`).
+/// 2. Wait until every member's files are *clean*: free of erased messages.
+/// 3. Mark the erasures as finished in each partition's *ledger*, its list of erasures.
 ///
-/// A standby cluster need not search for copies: the primary erases them, and the standby replicates those erasures. It
-/// only has to clean its files. It cannot write to the ledgers, so each of its nodes tracks that progress in `cleaned`.
+/// In a primary cluster, only one node's finisher is active: that of the node that owns the lowest-numbered partition
+/// with unfinished erasures. Every step is safe to repeat, so another node starts over after a failover.
+///
+/// A standby cluster takes only step 2, because it replicates the primary's erasures of copies. It cannot write to the
+/// ledgers, so each of its nodes tracks the progress in `cleaned`.
 package struct ErasureFinisher {
     /// One wait for clean files. It covers a fixed set of erasures, whose copies have already been erased.
     private struct Round {
@@ -24,8 +24,8 @@ package struct ErasureFinisher {
         var files: CleanFiles
     }
 
-    /// The pause before each attempt to finish erasures. It lets one search serve a burst of erasures, and find the
-    /// dead letters of deliveries that were still under way.
+    /// The pause before each attempt. It lets one search serve a burst of erasures. It also gives deliveries that are
+    /// under way time to become dead letters, which the search can then find.
     private static let delay = Interval.seconds(5)
     /// How long one attempt waits for clean files. A member that is down can hold up a round for days, so the finisher
     /// interrupts the wait this often to erase the copies of newer erasures.
@@ -52,9 +52,9 @@ package struct ErasureFinisher {
         self.logger = logger
     }
 
-    /// Waits for a signal, finishes the erasures that are unfinished, and waits again, until the task is cancelled.
+    /// Finishes all unfinished erasures after each signal, until the task is cancelled.
     ///
-    /// - Parameter signals: yields when a shard's partitions may have new erasures to finish (`Broker.erasureVersion`).
+    /// - Parameter signals: yields when there may be new erasures to finish.
     package mutating func run(_ signals: AsyncStream<Void>) async {
         for await _ in signals {
             while await node.erasureProgress().contains(where: isUnfinished), !Task.isCancelled {
@@ -70,14 +70,10 @@ package struct ErasureFinisher {
         }
     }
 
-    /// Whether `row`, one replica's progress, comes from a partition's owner that has erasures left to finish.
-    /// A partition numbers its erasures, and `applied` is the number of the newest one that the replica has applied.
+    /// Whether `row` comes from an owner that has erasures left to finish. Always false below feature level 6.
     ///
-    /// A primary compares `applied` with `finished`, the number of the newest erasure that the ledger lists as
-    /// finished. A standby compares `applied` with `cleaned` instead. A row comes from a standby if it has a
-    /// `completeUntil`, the time up to which the standby has copied the primary's writes.
-    ///
-    /// Below feature level 6, `finished` is nil, and the finisher does nothing.
+    /// A partition numbers its erasures, and `applied` and `finished` are such numbers. Only a standby's rows have a
+    /// `completeUntil`.
     private func isUnfinished(_ row: ErasureProgress) -> Bool {
         guard row.isOwner, let finished = row.finished else { return false }
         return row.completeUntil == nil ? row.applied > finished : row.applied != cleaned[row.partition] ?? 0
@@ -112,9 +108,10 @@ package struct ErasureFinisher {
         }
     }
 
-    /// Erases the copies of all messages that were erased so far, and begins a round unless one is under way. A running
-    /// round is not extended to the newer erasures, so that a stream of erasures cannot postpone its end for ever. Does
-    /// nothing before `nextSweep`.
+    /// Erases the copies of all erased messages, and begins a round unless one is under way. Does nothing before
+    /// `nextSweep`.
+    ///
+    /// A running round is never extended, because a stream of new erasures could then postpone its end for ever.
     private mutating func begin(_ client: inout ErasureClient, partitions: Int, isStandby: Bool) async throws {
         let start = MonotonicClock.now()
         guard start >= nextSweep else { return }
@@ -123,17 +120,15 @@ package struct ErasureFinisher {
             marks[partition] = ledger?.newest
         }
         var sweep = ErasureSweep(partitions: partitions)
-        // The finisher requests no erasure of its own, hence nil. The sweep finds all erasures in the ledgers.
         if !isStandby { try await sweep.eraseCopies(with: nil, &client) }
-        // With `&searched`, the call does not finish the erasures. It only notes in the ledger that their copies are
-        // erased, which allows the ledger to drop their records when it is full.
+        // With `&searched`, this call only notes that the copies are erased. A full ledger may then drop the records of
+        // these erasures.
         for (partition, mark) in marks where !isStandby && mark.number != swept[partition] {
             _ = try await client.ask("finish", "&number=\(mark.number)&time=\(mark.time)&searched", of: partition)
         }
         swept = marks.mapValues(\.number)
         nextSweep = MonotonicClock.now() + (MonotonicClock.now() - start) * ErasureFinisher.restPerSearch
-        // Asks all nodes for their status again, so that `client.time` is the latest time that any of them reports now.
-        // The round waits for everything that was erased before that time.
+        // Refresh `client.time`, because the round covers only what was erased before that time.
         await client.survey()
         round = round ?? Round(marks: marks, files: CleanFiles(since: client.time, partitions: partitions))
     }

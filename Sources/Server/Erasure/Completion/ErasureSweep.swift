@@ -3,16 +3,13 @@ import Hubs
 import Primitives
 import Rooms
 
-/// Finds and erases the messages whose rooms and offsets an erasure request does not give: a user's messages, and the
-/// copies that the cluster has made of erased messages. It searches all partitions.
+/// Searches all partitions for a user's messages, or for the copies of erased messages, and erases what it finds.
 ///
-/// Each partition records its erasures in a *ledger* (`ErasureLedger`). After an erasure, the partition's owner
-/// *rewrites* the log, which replaces the erased messages with tombstones and drops the expired ones. The rewrite is
-/// the work of `LogSweep`. This type only requests erasures. They count as `ErasureKind.search`, which tells them apart
-/// from the erasures that an operator or a backend has asked for.
+/// A *copy* is a dead letter, the record of a failed or migrated outbox row, or a Pusher client event that is queued
+/// for a webhook. In the code, *letter* stands for any kind of copy.
 ///
-/// A *copy* (see `MessageOrigin`) is a dead letter, the record of a failed or migrated outbox row, or a Pusher client
-/// event that is queued for a webhook. In names such as `ErasureAnswer.Letter`, *letter* stands for any kind of copy.
+/// Each partition records its erasures in a *ledger*. After an erasure, the partition's owner *rewrites* the log
+/// without the erased and expired messages (`LogSweep`).
 package struct ErasureSweep {
     /// The most offsets in one erase request. This keeps the request short enough for a node to forward it.
     private static let offsetsPerRequest = 64
@@ -46,9 +43,8 @@ package struct ErasureSweep {
             return finding.offsets
         }
         previewed = records
-        // A message of the user may expire after the log's last rewrite and before the search reaches it. The search
-        // misses that message, but its bytes are still in the log, so each partition needs another rewrite. Where the
-        // search has erased something, that erasure already causes one.
+        // The search cannot find expired messages, whose bytes may still be in the log. Every partition therefore needs
+        // a rewrite. Request one wherever the search has not caused one by erasing something.
         let map = PartitionMap(partitions: partitions)
         for partition in 0..<partitions where !isDryRun && !found.erasedIn.contains(partition) {
             let room = map.someRoom(in: PartitionID(UInt32(partition)), prefix: "searched-\(client.time)-")
@@ -63,12 +59,11 @@ package struct ErasureSweep {
     ///   run. Nil if the caller only completes earlier erasures.
     package mutating func eraseCopies(with record: ErasureRecord?, _ client: inout ErasureClient) async throws {
         var rewritten: Set<Int> = []
-        // The search cannot find expired copies, whose bytes may still be in the log, so each partition with
-        // copies also needs a rewrite. Requesting the rewrite leaves a *mark* in the partition's ledger
-        // (`ErasedCopies.mark`), by which later sweeps see that the rewrite need not be requested again.
+        // The search cannot find expired copies, whose bytes may still be in the log. Every partition with copies
+        // therefore needs a rewrite. The request leaves a *mark* in the ledger, so that later sweeps do not repeat it.
         //
-        // Any later erasure, other than a mark, makes a mark outdated, and erasing copies is such an erasure. So if
-        // the first round erases anything, a second round reads the ledgers again before the marks are written.
+        // Erasing a message makes all marks outdated. If the first round erases any copies, the marks wait for a second
+        // round, which reads the ledgers again.
         for isLast in [isDryRun, true] {
             let ledgers = try await client.ledgers(partitions: partitions)
             let erased = ErasedCopies(ledgers, subject: record, found: previewed)
@@ -101,7 +96,7 @@ package struct ErasureSweep {
     /// Asks each partition for its findings, page by page, and erases the offsets that `select` picks from them. A dry
     /// run only counts them.
     ///
-    /// - Parameter operation: the request of `ErasureCalls`: `search` for a user's messages, or `letters` for copies.
+    /// - Parameter operation: `search` for a user's messages, or `letters` for copies.
     private func search(
         _ operation: String,
         _ query: String,
@@ -156,9 +151,8 @@ package struct ErasureSweep {
         let isPlain = bytes.allSatisfy { (0x21...0x7E).contains($0) && !#"%&+#=?"<>\^`{|}[]"#.utf8.contains($0) }
         let name = isPlain ? "&room=" + String(decoding: bytes, as: UTF8.self) : "&room_hex=" + room
         for start in stride(from: 0, to: offsets.count, by: ErasureSweep.offsetsPerRequest) {
-            // `offsetsToErase` lists the first offset twice, so that [7] becomes [7, 7]. A request with one offset is
-            // refused if the room has no such message, but one with several is not. The request thus also succeeds for
-            // offset 0, and for a room that has been deleted since the search.
+            // Always send several offsets. A request with only one is refused if the message does not exist, as with
+            // offset 0 or a room that was deleted after the search.
             let batch = ErasureKind.offsetsToErase(for: offsets[start...].prefix(ErasureSweep.offsetsPerRequest))
             let list: [String] = batch.map { String($0) }
             let query = "\(name)&offsets=\(list.joined(separator: ","))"

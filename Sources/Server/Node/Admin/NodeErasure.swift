@@ -29,7 +29,7 @@ struct NodeErasure: Sendable {
 extension NodeBackupHost: ErasureHost {}
 
 /// Carries the finisher's requests to other members over the mesh, and answers those for this node directly.
-/// `host.relay` is the `AdminRelay`, which passes admin requests to other nodes. It is nil if the node has no peers.
+/// `host.relay` is nil if the node has no peers.
 private struct MeshTransport: ErasureTransport {
     let host: NodeBackupHost
     let dispatcher: AdminDispatcher

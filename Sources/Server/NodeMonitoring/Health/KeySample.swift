@@ -1,7 +1,7 @@
 import Primitives
 
-/// What `KeySampler` has found in a sample of the Redis keys: long lists and typical TTLs, described in `text`. It may
-/// help to explain the alert that `condition` names.
+/// Findings from a sample of the Redis keys, such as long lists and typical TTLs. `text` describes them, to help
+/// explain the alert that `condition` names.
 package struct KeySample: Sendable {
     let condition: String
     let text: String

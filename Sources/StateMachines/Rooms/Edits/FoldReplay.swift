@@ -1,21 +1,19 @@
 import Primitives
 
-/// *Folds* the part of a room's history that its `FoldedRoom` lacks: applies the edits, appends and removals in it to
+/// Rebuilds an editable room's messages from its history, by *folding*: applying the edits, appends and removals to
 /// their messages. The caller reads the history from `next` on, passes each page to `consume`, and writes the returned
 /// records to the log. Since feature level 6.
 ///
-/// A `FoldedRoom` lacks the messages from before the room became editable. It also lacks those that were dropped to
-/// save memory below feature level 6, when messages could not be moved to the log (*spilled*) yet. That range of the
-/// history is the room's *unfolded* offsets.
+/// Only the room's *unfolded* offsets need this. They cover the messages from before the room became editable, and
+/// those that were dropped to save memory below feature level 6.
 ///
-/// The history is read twice. The first pass finds each message's *version*, the offset of its last change, so that the
-/// second can put a message into a record as soon as that change is applied. A new owner starts over, but skips the
-/// versions that the room already has.
+/// The history is read twice. The first pass finds each message's *version*, the offset of its last change. The second
+/// pass folds, and puts each message into a record as soon as the message reaches that version. A new owner starts
+/// over, but skips the versions that the room already has.
 package struct FoldReplay: Sendable {
     private enum Pass { case survey, fold }
 
-    /// A body above `FoldedMessage.spilledBytesMax` is too large to be spilled, so every replica keeps it in memory.
-    /// Only the owner runs the replay, so it sends such a body to the replicas through the log, in parts of this size.
+    /// A body that is too large for one record reaches the replicas in parts of this size.
     private static let partBytes = 1 << 20
 
     package let room: RoomName
@@ -41,8 +39,8 @@ package struct FoldReplay: Sendable {
         unfolded = offsets
     }
 
-    /// Whether the replay still matches the room, and so can continue. Call it only once the records that `consume` has
-    /// returned are applied. The state is `inout` because that saves a copy.
+    /// Whether the replay still matches the room, and can continue. Call it only after the records from `consume` have
+    /// been applied. `inout` avoids copying the state.
     package func isCurrent(in state: inout PartitionState) -> Bool {
         state.unfoldedOffsets(of: room) == unfolded && state.head(of: room).epoch == epoch
             && !state.erasures.mayConcern(room, after: erasures)
@@ -53,9 +51,8 @@ package struct FoldReplay: Sendable {
     /// - Parameter page: the retained publications from `next` on. It is only empty if there are none.
     package mutating func consume(_ page: [Publication], in state: inout PartitionState) -> [SpillRecord] {
         let wanted = page.prefix { [end = unfolded.upperBound] in $0.offset < end }
-        // If the page starts after `next`, retention has removed publications, perhaps changes to the open messages.
-        // Those messages are therefore dropped. If a later change to one of them follows, `fold` has no body to apply
-        // it to, and marks the message as one that cannot be rebuilt (`.lost`).
+        // If the page starts after `next`, retention has removed publications. The partly folded messages may have
+        // missed changes, so drop them.
         if wanted.first?.offset != next { open = [:] }
         next = wanted.last.map { $0.offset + 1 } ?? unfolded.upperBound
         guard pass == .fold else {
@@ -68,8 +65,7 @@ package struct FoldReplay: Sendable {
         var records: [SpillRecord] = []
         var (messages, bytes): ([FoldedMessage], Int) = ([], 0)
         for publication in wanted {
-            // Skip what the room already has. For example, if a message's latest change comes after the unfolded
-            // offsets, the room has a newer version than the one that is folded here.
+            // Skip messages that the room already has, in this version or a newer one.
             guard let whole = fold(publication), whole.version >= unfolded.lowerBound,
                 !state.hasFolded(whole.offset, in: room)
             else { continue }
@@ -84,8 +80,7 @@ package struct FoldReplay: Sendable {
         return records
     }
 
-    /// Starts a message with the publication, or applies the publication to the message that it changes. Returns that
-    /// message if no later change to it follows.
+    /// Folds one publication: a new message, or a change to one. Returns the message once it has all its changes.
     private mutating func fold(_ publication: Publication) -> FoldedMessage? {
         let offset = MessageBody.isChange(publication.body) ? publication.messageOffset : publication.offset
         var message: FoldedMessage

@@ -11,13 +11,11 @@ struct FoldedMessage: Sendable {
         case resident([UInt8])
         /// The body is in the log, at this place.
         case spilled(SpillPlace)
-        /// Stands in for a body above `spilledBytesMax` in a `SpillBlock` or a `SpillRecord`. Such a body is too large
-        /// to spill, so `SpilledMessages` keeps it in a separate table in memory. When the message is looked up,
-        /// `SpilledMessages` puts the body back, and returns the message as `.resident`.
+        /// A placeholder for a body that is too large to spill (`spilledBytesMax`). `SpilledMessages` keeps the body
+        /// itself in memory.
         case oversized(size: Int)
-        /// A change has removed the message. `sender` is the user who published the original, and is kept for erasure.
-        /// For example, Ann publishes a message, a backend edits it, and it is removed. The edit is still in the log,
-        /// but does not name Ann. Erasing Ann finds the message by `sender`, and erases the edit along with it.
+        /// A change has removed the message. `sender` is the user who published the original. Erasing that user must
+        /// also erase the message's changes, which may still be in the log and need not name the user.
         case removed(sender: UserKey)
         case erased
         /// The message cannot be rebuilt: by the time `FoldReplay` read the history, the original had expired, and only
@@ -32,8 +30,8 @@ struct FoldedMessage: Sendable {
         static let contentShift: UInt8 = 4
     }
 
-    /// The largest body that is spilled. A change to a spilled message shares its log entry with a copy of the body
-    /// (`LoadedMessage`), so the entry must have space for both.
+    /// The largest body that is spilled. A change to a spilled message must fit into one log entry together with a copy
+    /// of the body.
     static let spilledBytesMax = 4 << 20
     private static let quote = UInt8(ascii: "\"")
 
@@ -100,11 +98,10 @@ struct FoldedMessage: Sendable {
         return message
     }
 
-    /// Whether this message may still contain data or tags from a change at `offset`. `FoldedRoom` asks before it lets
-    /// `offset` be erased, because erasing a change would leave the change's content in the message.
+    /// Whether this message may still contain data or tags from a change at `offset`. If so, erasing only that change
+    /// would leave its content here.
     ///
-    /// For example, message 5 was last changed at offset 20. The result is true for 20, and false above 20. For 12, it
-    /// is true if `hasEarlierChanges`, because the message does not remember the offsets of its earlier changes.
+    /// Only the latest change's offset is known. For lower offsets, the answer is `hasEarlierChanges`.
     ///
     /// - Parameter offset: greater than the message's own offset.
     func mayHave(changeAt offset: UInt64) -> Bool {
@@ -199,9 +196,8 @@ struct FoldedMessage: Sendable {
             FoldedMessage.apply(changeBody, to: &body)
             content = .resident(body)
         } else if editor != nil, let message = try? MessageBody(decoding: body[...]) {
-            // Remember the sender for erasure (see `Content.removed`). Some messages from `/ws` name their user only in
-            // the payload, where `senderName` finds it. A publish hook can rewrite the payload, so a message that has
-            // passed one may also have the true user in a `MessageOrigin`, which takes precedence.
+            // Remember the sender for erasure. Prefer the user in the message's origin, because `senderName` may come
+            // from the payload, which a publish hook can rewrite.
             let user = message.senderFromOrigin ?? message.senderName.map { UserKey(user: $0) }
             content = .removed(sender: user ?? .unknown)
         }
@@ -239,8 +235,8 @@ struct FoldedMessage: Sendable {
     /// Returns the message as a reader gets it. An unchanged message is returned as it was published. A changed one
     /// carries a `MessageChange` with its version. A removed, erased or lost one carries a change of kind `.remove`.
     ///
-    /// - Parameter order: the order of the read. Subscriptions read in the order of `.versions` and resume from a
-    ///   version, so in that order the result's offset is the message's version.
+    /// - Parameter order: with `.versions`, the result's offset is the message's version, from which a subscription can
+    ///   resume.
     func publication(in order: FoldOrder) -> Publication {
         precondition(place == nil && !isOversized, "the body has been loaded")
         var result = Publication(offset: order == .versions ? version : offset, timestamp: timestamp, body: [])
@@ -341,8 +337,8 @@ struct FoldedMessage: Sendable {
         }
     }
 
-    /// Decodes what `pack` has written. A body that is stored inline is skipped instead of copied: the message becomes
-    /// `.spilled`, with the body's position in `reader`. For a record, `reader` must thus span its whole log entry.
+    /// Decodes what `pack` has written. A body is not copied: the message becomes `.spilled`, with the body's position
+    /// in `reader`. When decoding a record, `reader` must therefore span the whole log entry.
     init(unpacking reader: inout ByteReader, from base: Base) throws(DecodeError) {
         version = base.version &+ (try reader.readVarint())
         let changes = try reader.readVarint()

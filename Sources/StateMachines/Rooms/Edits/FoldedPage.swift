@@ -15,8 +15,8 @@ package enum FoldOrder: UInt8, Sendable {
 /// The result of a folded read, as of one moment. Some bodies may be *spilled*: in the log, and not in memory. To load
 /// them, the caller reads each log entry in `wanted`, and passes it to `consume`.
 package struct FoldedPage: Sendable {
-    /// The start of the room's whole folded history, not of this page: no retained message has a lower offset. With
-    /// the order `.versions`, the value is a version instead: one above the highest that retention has removed.
+    /// Where the room's folded history starts: no retained message has a lower offset. With the order `.versions`, this
+    /// is the first version that retention has not removed.
     package let first: UInt64
     private let order: FoldOrder
     private var messages: [FoldedMessage]
@@ -40,8 +40,7 @@ package struct FoldedPage: Sendable {
     /// The offset at which the page's last message was published. Available before the bodies have been loaded.
     package var lastOffset: UInt64? { messages.last?.offset }
 
-    /// Leaves out the messages whose bodies are in the log. `ErasureSearch` uses it after a pass over the whole log, in
-    /// which it has already examined those bodies.
+    /// Leaves out the messages whose bodies are in the log, for a caller that has already searched the log.
     package mutating func dropSpilled() { messages.removeAll { $0.place != nil } }
 
     /// The page's messages. Read this only after all bodies have been loaded, when `wanted` is empty.

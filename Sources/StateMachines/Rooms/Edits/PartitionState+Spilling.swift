@@ -1,17 +1,15 @@
 import Primitives
 
-/// Moves folded messages between memory and the log. The owner proposes each step, so all replicas take the same
-/// steps, however much memory each of them has. Since feature level 6.
+/// Moves folded messages (messages with their changes applied) between memory and the log. The owner proposes each
+/// step, so all replicas take the same steps, however much memory each has. Since feature level 6.
 ///
-/// A *folded* message is a message of an editable room with its changes applied (`FoldedMessage`). It is *spilled* if
-/// its body has moved to the log. A message is *not folded yet* if a `FoldReplay` still has to build it from the room's
-/// history, for example because it was published before the room became editable.
+/// A message is *spilled* if its body has moved to the log. It is *not folded yet* if a `FoldReplay` still has to build
+/// it from the room's history.
 extension PartitionState {
     /// Whether the partition's format allows spilling. If not, folded messages that do not fit into memory are dropped.
     package var canSpill: Bool { format >= PartitionFormat.spill }
 
-    /// True if changing a message may require reading the log, because a message is spilled (`logStart`) or not folded
-    /// yet (`firstIncomplete`).
+    /// True if changing a message may require reading the log, because some message is spilled or not folded yet.
     package var mayNeedLoading: Bool { folds.logStart != nil || folds.firstIncomplete != nil }
 
     /// About how many bytes a `LogSweep` of the whole log would copy to the log's end: the retained messages and the
@@ -26,10 +24,8 @@ extension PartitionState {
         case .eviction: folds.change(slot) { $0.evict(record.messages, to: index) }
         case .relocation: folds.change(slot) { $0.relocate(record.messages, to: index) }
         case .replay(let unfolded, let end, let erasuresAtStart):
-            // `unfolded` is the range of offsets that the room had yet to fold. This record covers those below `end`.
-            // `erasuresAtStart` is the partition's number of erasures when the replay began. If the room has had an
-            // erasure since then, the record may hold erased content. The record is then ignored, and the owner replays
-            // again.
+            // If the room has had an erasure since the replay began, the record may hold erased content. Ignore the
+            // record: the owner will replay again.
             guard !erasures.mayConcern(record.room, after: erasuresAtStart) else { return }
             folds.change(slot) { $0.restore(record.messages, of: unfolded, upTo: end, in: index) }
             expire(slot)
@@ -39,8 +35,7 @@ extension PartitionState {
                 folds.change(slot) { $0.receive(bytes, at: position) }
             }
         }
-        // If these are the partition's only spilled bodies, the log has to be kept from this entry on. The entry's time
-        // is noted with its index, for a `LogSweep` that begins here.
+        // The log must be kept from the oldest entry with spilled bodies, which may be this one.
         folds.noteSpill(at: FoldedRooms.LogStart(index: index, clock: now))
         // `roomsTouched` measures the cost of applying entries, in rooms touched. Four messages count as one room.
         roomsTouched += record.messages.count / 4
@@ -70,8 +65,7 @@ extension PartitionState {
 
     package func need(ofChanging target: ChangedMessage) -> ChangeNeed {
         guard let slot = roomIndex[target.room], let room = folds[slot] else { return .nothing }
-        // With a horizon of 0, no message counts as expired because of its age. `editRefusal` checks the age when the
-        // change is applied.
+        // A horizon of 0 ignores the message's age, which is checked later, when the change is applied.
         switch room.lookUp(target.offset, horizon: 0) {
         case .missing: return .nothing
         case .unfolded: return .replay
@@ -101,8 +95,8 @@ extension PartitionState {
         roomIndex[room].flatMap { folds[$0]?[offset] } != nil
     }
 
-    /// Returns those messages of `record` whose current bodies are still the copies in that record, with the bodies
-    /// loaded. A sweep must move these before it drops the record.
+    /// Returns the messages whose bodies are still read from `record`, with those bodies loaded. They must be moved
+    /// before the record is dropped from the log.
     ///
     /// - Parameter data: the bytes of the log entry that contains `record`.
     func currentMessages(of record: SpillRecord, in data: [UInt8]) throws(DecodeError) -> [FoldedMessage] {

@@ -1,12 +1,13 @@
 import Primitives
 
-/// The in-memory metadata of a group of *spilled* messages, about ten bytes for each. Their bodies are only in the log
-/// (`SpillRecord`). The messages belong to one room, have their bodies in one log entry, and are neighbours in the
-/// order of their versions. A message's version is the offset of its latest change, or its own offset if it was never
-/// changed.
+/// What stays in memory of a group of *spilled* messages, whose bodies are only in the log: about ten bytes of metadata
+/// for each.
+///
+/// The messages belong to one room, and their bodies are in one log entry. They are neighbours in the order of their
+/// *versions*. A version is the offset of a message's latest change, or its own offset if it is unchanged.
 struct SpillBlock: Sendable {
-    /// The log entry with the bodies, and the version and the time of the message that was first when the block was
-    /// made. `packed` stores versions and times as differences from these.
+    /// The log entry with the bodies, and the first message's version and time when the block was made. `packed` stores
+    /// versions and times as differences from these.
     private(set) var base: FoldedMessage.Base
     /// The messages' metadata, encoded by `FoldedMessage.pack`, in the order of their versions.
     private var packed: [UInt8]

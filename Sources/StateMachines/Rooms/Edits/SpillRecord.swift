@@ -1,12 +1,12 @@
 import Primitives
 
-/// The command that *spills* folded messages (messages with their changes applied) of one room: it writes them to the
-/// log, so that replicas keep only a `SpillBlock` in memory, which says where the bodies are. Since feature level 6.
+/// The command that *spills* a room's folded messages (messages with their changes applied). It writes them to the log,
+/// so that replicas need not keep their bodies in memory. Since feature level 6.
 package struct SpillRecord: Sendable {
     enum Purpose: Sendable {
         /// Frees memory: the messages are the least recently changed of those that the room has in memory.
         case eviction
-        /// Keeps the messages: their bodies are in a part of the log that a `LogSweep` is about to drop.
+        /// Moves spilled messages out of a part of the log that is about to be dropped.
         case relocation
         /// `FoldReplay` has built the messages from the room's history. `unfolded` is the range of offsets that the
         /// room had yet to fold. This record covers those below `end`, and leaves the rest to later records.
@@ -14,9 +14,9 @@ package struct SpillRecord: Sendable {
         /// - Parameter erasures: the partition's number of erasures before the replay read the history. The record is
         ///   ignored if a later erasure may concern the room.
         case replay(unfolded: Range<UInt64>, end: UInt64, erasures: UInt64)
-        /// Carries one piece of a body that is too large for a record, and no messages. Replicas join the pieces in
-        /// memory. The body belongs to the last message of the next `replay` record. `position` is where the piece
-        /// begins in the body, and `erasures` is as for `replay`.
+        /// One piece of a body that is too large for a record. Replicas join the pieces into the body of the last
+        /// message in the next `replay` record. `position` is where the piece begins in the body, and `erasures` is as
+        /// for `replay`.
         case part([UInt8], position: Int, erasures: UInt64)
     }
 
@@ -101,9 +101,8 @@ package struct SpillRecord: Sendable {
     }
 }
 
-/// The command that precedes a change to a spilled message, and carries that message's current body. Replicas check and
-/// apply the change against this body, so that none has to read its disk while it applies an entry. Since feature level
-/// 6.
+/// The command that carries a spilled message's body, just before a change to that message. It lets replicas check and
+/// apply the change without reading their disks. Since feature level 6.
 package struct LoadedMessage: Sendable {
     let room: RoomName
     let offset: UInt64

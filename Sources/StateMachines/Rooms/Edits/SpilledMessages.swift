@@ -19,8 +19,7 @@ struct SpilledMessages: Sendable {
     private var blocks: Deque<SpillBlock> = []
     /// The index from offset to version, sorted by offset.
     private var changed: Deque<Changed> = []
-    /// By version: the bodies that are larger than `FoldedMessage.spilledBytesMax`. They stay in memory, because a
-    /// change to a spilled message must fit into one log entry together with a copy of the body.
+    /// By version: the bodies that are too large to spill (`FoldedMessage.spilledBytesMax`), and stay in memory.
     private var oversized: [UInt64: [UInt8]] = [:]
     /// The bytes of memory that `blocks` and `oversized` take.
     private var blockMemory = 0
@@ -60,8 +59,7 @@ struct SpilledMessages: Sendable {
         return message(version: version).flatMap { $0.offset == offset ? $0 : nil }
     }
 
-    /// The highest version whose time is before `horizon`. The result need not belong to a current message: it can be a
-    /// block's `base.version`, which stays when the block's first message is changed or removed.
+    /// The highest version whose time is before `horizon`. Its message may since have been changed or removed.
     func lastVersion(before horizon: Timestamp) -> UInt64? {
         let after = blocks.firstSorted { $0.base.time >= horizon }
         guard after > 0 else { return nil }
@@ -145,8 +143,8 @@ struct SpilledMessages: Sendable {
         return current
     }
 
-    /// Points the block of these messages at `entry`, the log entry into which a `LogSweep` has copied their bodies.
-    /// Does nothing if the block has a body in the log that is not among the `copies`.
+    /// Records that a block's bodies have been copied to the log entry `entry`. Does nothing unless `copies` includes
+    /// all of the block's spilled bodies.
     mutating func relocate(_ copies: [FoldedMessage], to entry: LogIndex) {
         guard let last = copies.last, let row = block(of: last.version) else { return }
         var messages = blocks[row].messages
@@ -186,9 +184,8 @@ struct SpilledMessages: Sendable {
     /// Returns all messages from `from` on, or those below `from` if `order` is `.reversed`. They are split over
     /// iterators that are each sorted by `order`. The caller merges the iterators.
     ///
-    /// If `order` is `.versions`, `from` is a version, and one iterator is enough. Otherwise `from` is an offset, and
-    /// there are two. The blocks are sorted by version, which puts only the unchanged messages in offset order, so the
-    /// changed ones come from the index `changed`.
+    /// For `.versions`, `from` is a version, and there is one iterator. Otherwise `from` is an offset, and there are
+    /// two: one for unchanged messages, and one for changed messages, which the blocks do not keep in offset order.
     func messages(in order: FoldOrder, from: UInt64) -> [AnyIterator<FoldedMessage>] {
         guard count > 0 else { return [] }
         guard order != .versions else { return [byVersion(from: from, isReversed: false) { _ in true }] }

@@ -1,20 +1,16 @@
 import Primitives
 
-/// Decides whether a *copy*, a message that the cluster has made from another, such as a dead letter, has to be erased
-/// too. It compares the copy's `MessageOrigin`, which names its source messages and their users, with the
-/// `ErasureRecord`s of past erasures.
+/// Decides whether past erasures also apply to a *copy*: a message that the cluster has made from another, such as a
+/// dead letter. A copy's `MessageOrigin` names its source messages and their users.
 package struct ErasedOrigins: Sendable {
     private struct Room {
         /// For each erased offset, the epochs under which a copy may name that message. There can be several, because a
-        /// room can get a new epoch and keep its messages, as in a forced promotion.
+        /// room can get a new epoch and keep its messages.
         ///
-        /// An epoch and an offset together name only one message, so a match needs no comparison of times. It therefore
-        /// also catches a copy that was made after the erasure, such as a dead letter from a delivery that was still
-        /// under way.
+        /// A match ignores time, so that it also catches a copy that was made after the erasure.
         var epochs: [UInt64: Set<UInt64>] = [:]
-        /// The time of the last erasure that selected individual messages of the room by their offsets. A source whose
-        /// offset is unknown, such as a scheduled message, may have been one of them. To be safe, such a source counts
-        /// as erased if it was published before this time.
+        /// The time of the last erasure by offset. To be safe, a source whose offset is unknown counts as erased if it
+        /// was published before this time.
         var lastOffsetErasure: Timestamp = 0
         /// The time of the last erasure of the whole room.
         var lastRoomErasure: Timestamp = 0
@@ -31,8 +27,7 @@ package struct ErasedOrigins: Sendable {
                 users[user] = max(users[user] ?? 0, record.before)
                 continue
             }
-            // `anyRoom` is the source of content whose room is unknown, such as an outbox row with a syntax error. That
-            // content may have been meant for this room, so erasing any whole room counts as erasing `anyRoom` too.
+            // Content whose room is unknown (`anyRoom`) may have been meant for this room, so erase that content too.
             if record.scope == .room {
                 let latest = max(rooms[MessageOrigin.Source.anyRoom.room]?.lastRoomErasure ?? 0, record.before)
                 rooms[MessageOrigin.Source.anyRoom.room] = Room(lastRoomErasure: latest)

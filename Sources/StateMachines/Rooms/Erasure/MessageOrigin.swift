@@ -5,22 +5,17 @@ import Primitives
 ///
 /// A *copy* is a message that the cluster has made from another, such as a dead letter. Its origin has `sources`.
 ///
-/// A client's message normally needs no origin, because `MessageBody.sender` names its user. The exception comes from
-/// the plain `/ws` protocol, whose payloads have the fields `user` and `room`. An SDK client could forge these fields,
-/// so if a message has a sender, its readers on `/ws` get them replaced with the true user and room.
-///
-/// Some messages from `/ws` must reach readers without that replacement, and so are stored without a sender. One kind
-/// omits `room`, and goes to the broadcast room. Another has a `user` that a publish hook has changed. Erasure finds a
-/// message without a sender by its `user` field. That field is unreliable after a publish hook, so if such a message
-/// may have passed a hook, it also gets an origin, which holds only the true user.
+/// A client's message normally needs no origin, because its sender or its payload names its user. The exception is a
+/// `/ws` message that is stored without a sender, and whose payload a publish hook may have rewritten. Its origin holds
+/// only the true user.
 package struct MessageOrigin: Equatable, Sendable {
     /// A message whose content a copy contains.
     package struct Source: Equatable, Sendable {
         /// The `position` of content that was meant for `room`, but is not stored there, such as an outbox row or a
         /// Pusher client event that the room refused.
         package static let notStored = Position(epoch: 0, offset: 0)
-        /// The `position` of content that may be stored in `room` at an offset that was not known when the copy was
-        /// made: for example, the message was only scheduled, or its publish ended without a definite outcome.
+        /// The `position` of content that may be stored in `room` at an unknown offset, such as a scheduled message, or
+        /// one whose publish had no definite outcome.
         package static let unknown = Position(epoch: 0, offset: .max)
         /// Content that is not stored, and whose room is not known, such as an outbox row with a syntax error. The
         /// erasure of any whole room includes it.
@@ -52,9 +47,8 @@ package struct MessageOrigin: Equatable, Sendable {
     /// Creates the origin for a copy of `publication`. The publication may be a copy itself, so its own sources and
     /// users are included.
     ///
-    /// Returns nil if the publication only removes a message or a row, and has neither content nor a sender. That is
-    /// what readers get in place of an erased message (`Publication.marker`). Without an origin, the copy of such a
-    /// removal survives the erasure, so its readers still learn that the message is gone.
+    /// Returns nil for a removal that has neither content nor a sender, such as the marker of an erased message. Its
+    /// copy must survive the erasure, so that readers still learn that the message is gone.
     ///
     /// - Parameter epoch: the room's current epoch.
     package init?(copying publication: Publication, of room: RoomName, epoch: UInt64) {
@@ -64,9 +58,8 @@ package struct MessageOrigin: Equatable, Sendable {
         for row in sources.indices where sources[row].time == nil { sources[row].time = publication.timestamp }
         let position = Position(epoch: publication.originalEpoch(in: epoch), offset: publication.messageOffset)
         sources.append(Source(room: room, position: position, time: publication.timestamp))
-        // If the publication is a change, record its own offset too. An erasure normally has to name the message that
-        // was changed. But once the change has expired, the partition may no longer know that it was a change, and then
-        // accepts an erasure of the change's offset. That erasure must reach this copy, which may outlive the change.
+        // For a change, record its own offset too. Once the change has expired, an erasure may name that offset, and
+        // must still reach this copy.
         if publication.offset != position.offset {
             let own = Position(epoch: position.epoch, offset: publication.offset)
             sources.append(Source(room: room, position: own, time: publication.timestamp))

@@ -4,15 +4,9 @@ import Primitives
 /// Measures a partition's log without reading it. About every 256 KiB, a milestone records how many bytes were written
 /// before an entry.
 ///
-/// An entry also gets a milestone if old messages were *moved* into it: by a `LogSweep`, which copies retained messages
-/// from the start of the log to its end, or by a takeover, which copies them from Redis mode.
-///
-/// That milestone tells a later sweep the partition's *clock* at the entry: the highest timestamp of any entry so far.
-/// A message's time is the clock at its publish, so a sweep tracks the clock to give each copy its original time.
-///
-/// A sweep starts at the entry with the oldest retained message, and normally sets the clock to that message's time.
-/// This does not work for a moved message. If a message from 10:00 was moved to an entry at 12:00, the clock at that
-/// entry is 12:00, so the sweep takes the clock from the milestone.
+/// An entry also gets a milestone if old messages were *moved* into it, from the start of the log (`LogSweep`) or from
+/// Redis mode. Moved messages keep their original times, so they do not show what time it was at that entry. The
+/// milestone records that time for a later sweep that starts at the entry.
 ///
 /// The log's *floor* is the oldest entry that may contain a retained message (`PartitionState.logFloor`).
 ///

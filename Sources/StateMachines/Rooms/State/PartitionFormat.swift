@@ -8,22 +8,21 @@ package enum PartitionFormat {
     /// From this format on, a cursor's name includes its user (`ConsumerName`), so two users who choose the same name
     /// have separate positions. Shared cursors have no user.
     static let user: UInt8 = 4
-    /// From this format on, a room remembers in which epoch each message was published (`EpochLineage`). A message's
-    /// id consists of that epoch and its offset, so the id stays the same when the room starts a new epoch. Also,
-    /// commands name their user (`Author`), and cursors have `CursorDetails`.
+    /// From this format on, a room remembers in which epoch each message was published (`EpochLineage`), so that
+    /// message ids stay the same in a new epoch. Also, commands name their user (`Author`), and cursors have
+    /// `CursorDetails`.
     package static let identity: UInt8 = 5
     /// From this format on, rooms that are durable streams have a `StreamState`. A partition adopts it with its first
     /// `StreamCommand`.
     static let stream: UInt8 = 6
-    /// From this format on, the state has `ForwardedMessages`, which detects repeats of the messages that key
-    /// partitions send to rooms.
+    /// From this format on, a partition detects repeats of the messages that key partitions send to its rooms
+    /// (`ForwardedMessages`).
     ///
-    /// The partition also goes on serving a relay after losing some of its commands. For example, the relay's commands
-    /// 7 to 9 are committed and answered, and then a majority of the disks lose them. The partition now expects 7, but
-    /// the relay sends 10, and states that it has the answers up to 9. The partition accepts 10 (`RelayStreams.skip`).
+    /// The partition also goes on serving a relay whose answered commands were lost with a majority of the disks. It
+    /// skips those commands instead of waiting for them (`RelayStreams.skip`).
     static let forward: UInt8 = 7
-    /// From this format on, the state has `FoldedRooms`. A partition adopts it when its log first configures a
-    /// namespace whose rooms are editable, even if the partition has no such room yet.
+    /// From this format on, rooms can be editable (`FoldedRooms`). A partition adopts the format when its log first
+    /// configures a namespace with editable rooms, even if the partition has no such room yet.
     static let edit: UInt8 = 8
     /// From this format on, the state has an `ErasureLedger`. A partition adopts it with its first erasure.
     static let erasure: UInt8 = 9

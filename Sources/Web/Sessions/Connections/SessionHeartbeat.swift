@@ -4,11 +4,11 @@ import Primitives
 /// Pings a session's client, and closes the session if the client does not answer or stays idle.
 ///
 /// A `Heartbeat` is a ping interval and a timeout. The node has one, and each namespace may have its own. A session
-/// chooses among the node's heartbeat and the heartbeats of its rooms' namespaces. It uses the *tightest*: the one that
-/// detects a dead connection soonest.
+/// chooses among the node's and those of its rooms. It uses the *tightest*: the one that detects a dead connection
+/// soonest.
 ///
-/// The state is stored in the session, as `Pings` and `Choice`, whose fields only this type can read. They are two
-/// values so that the session's fields need no padding.
+/// The session stores this type's state, as `Pings` and `Choice`. Splitting the state in two avoids padding between the
+/// session's fields.
 struct SessionHeartbeat {
     struct Pings {
         /// When the next ping is due.
@@ -106,8 +106,7 @@ struct SessionHeartbeat {
         }
         if session.pings.next <= now {
             session.pings.next = now + inUse.pingInterval
-            // `idleCode` is the close code for a client that exceeds `limits.idle_timeout`. It is nil if the protocol
-            // gives the client no way to send anything, as on `/sse`, and then no pong is expected either.
+            // `idleCode` is nil if the client cannot send anything, as on `/sse`. Such a client owes no pong.
             if session.idleCode != nil {
                 session.pings.pongDeadline = min(session.pings.pongDeadline, now + inUse.pingTimeout)
             }

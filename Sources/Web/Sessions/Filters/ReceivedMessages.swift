@@ -1,9 +1,10 @@
 import Rooms
 
-/// Remembers which messages have passed a subscriber's filter, so that the subscriber gets the changes (edits, appends
-/// and removals) to those messages, and is spared the changes to all others. A client asks for this with the
-/// subscription option `vencejo.filter_changes`. Such a subscription has a filter and is *folded*: it starts with whole
-/// messages that have their changes applied.
+/// Remembers which messages have passed a subscriber's filter, so that the subscriber gets changes (edits, appends and
+/// removals) only for those messages.
+///
+/// A client asks for this with the subscription option `vencejo.filter_changes`. Such a subscription starts with
+/// *folded* messages: whole messages with their changes applied.
 struct ReceivedMessages {
     enum Verdict {
         case pass, skip
@@ -42,9 +43,8 @@ struct ReceivedMessages {
         if offsets.contains(message) { return .pass }
         if change.replacesTags, matches { return .refold }
         guard message <= untrackedThrough else { return .skip }
-        // The subscriber may have the message, so a change passes. A folded message only gets here if its tags fail the
-        // filter. The subscriber can then have that message only if its tags were once different, which `replacesTags`
-        // shows.
+        // The subscriber may have the message, so a change passes. A folded message has failed the filter here, and
+        // passes only if its tags were once different.
         return !isWhole ? .pass : change.replacesTags ? .passAsEdit : .skip
     }
 

@@ -3,9 +3,8 @@ import Hubs
 import Primitives
 import Rooms
 
-/// Holds copies of Pusher client events for webhooks until each event's publish is answered. The answer gives the
-/// event's position in its room, which the copy records in its `MessageOrigin`, so that erasing the event also erases
-/// the copy.
+/// Holds the webhook's copy of each Pusher client event until the event's publish is answered. The answer gives the
+/// event's position in its room. The copy records that position, so that erasing the event also erases the copy.
 ///
 /// The copies belong to the edge and not to a session, because a client could otherwise evade the webhook by closing
 /// its connection. Copies cannot pile up here, because the broker answers each publish, and limits how many are

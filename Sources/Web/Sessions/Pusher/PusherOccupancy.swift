@@ -4,22 +4,24 @@ import JSON
 import Primitives
 import Rooms
 
-/// Turns the messages of the lifecycle room (`LifecycleEvents`) into the channel events of one Pusher app's webhook,
-/// which a `RoomForwarder` delivers. When the app's `room_prefix` changes, this type adds the events that correct the
-/// receiver's list of occupied channels. The prefix can change by a reload, a restart, or a failover to a node with
-/// another configuration file.
+/// Turns the messages of the lifecycle room into the channel events of one Pusher app's webhook. A `RoomForwarder`
+/// delivers the events. Confined to the edge's thread.
 ///
-/// The lifecycle room's table (`LifecycleTable`) has a row for each prefix under which the receiver may have been sent
-/// events. If the app's only row is that of this node's prefix, the node can send at once. Otherwise, it first *adopts*
-/// its prefix by writing that prefix's row. It then reports the channels under all other prefixes as vacated, and
-/// *releases* those prefixes by removing their rows. If a crash interrupts a step, the room's next owner starts over
-/// from the rows. Confined to the edge's thread.
+/// When the app's `room_prefix` changes, the receiver's list of occupied channels must be corrected. The lifecycle
+/// room's table therefore has a row for each prefix under which events may have been sent. If the app's only row is
+/// that of this node's prefix, the node can send at once. Otherwise, it takes three steps:
+///
+/// 1. *Adopt* its own prefix, by writing that prefix's row.
+/// 2. Report the channels under all other prefixes as vacated.
+/// 3. *Release* those prefixes, by removing their rows.
+///
+/// After a crash, the room's next owner starts over from the rows.
 package final class PusherOccupancy {
     private enum State {
         /// Another shard or node owns the room, or this one has yet to look at the rows, as after a change of prefix.
         case idle
-        /// Has written the row of its own prefix, and waits until the table has that row at an offset above `beyond`,
-        /// the room's last offset before the write. A row with a lower offset is left from an earlier adoption.
+        /// Waits until the table shows the row that this node has written. A row at or below the offset `beyond` is
+        /// left from an earlier adoption, and does not count.
         case adopting(beyond: UInt64, nextWrite: Instant)
         /// Waits until the forwarder is done with the message that carries the change's events.
         case changing(Change)
@@ -68,11 +70,9 @@ package final class PusherOccupancy {
 
     package func configure(_ settings: inout RoomForwarder.Settings) {
         settings.rewrite = annotate
-        // The events of a prefix change are not stored in the room. The new owner's forwarder adds them to one message
-        // as it reads that message (`annotate`). The former owner's forwarder, however, remains a consumer of the room
-        // until its next tick. If it read and acknowledged that message, the shared cursor would move past the message,
-        // and the events would never be sent. `table()` is nil on a former owner, so this check stops its forwarder
-        // before it takes another message.
+        // Stop the forwarder as soon as this shard no longer owns the room, when `table()` is nil. Otherwise it could
+        // acknowledge the message to which the new owner adds the events of a prefix change. Those events are not
+        // stored in the room, and would never be sent.
         settings.mayTake = { [table] offset in table()?.lastOffset ?? 0 >= offset }
     }
 
