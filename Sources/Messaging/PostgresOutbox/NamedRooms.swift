@@ -28,6 +28,8 @@ struct NamedRooms {
     /// this is above 0, the unread part may name more rooms.
     private var partlyReadMembers = 0
     private var hasMissedName = false
+    /// If the payload is cut off within a command of a batch that changes a message: where that command's call begins.
+    private(set) var startOfCutChange: Int?
 
     /// False if the call may have been meant for other rooms too. That includes a call that names no room, because its
     /// `channel` may be misspelled.
@@ -88,7 +90,11 @@ struct NamedRooms {
     private mutating func readCommand(_ scanner: inout JSONScanner) throws(JSONError) {
         let earlierCount = nameCount
         if try NamedRooms.enter("{", &scanner) {
-            while try scanner.nextMember() != nil { try readCall(&scanner, isInBatch: true) }
+            while let method = try scanner.nextMember() {
+                if scanner.text(method).starts(with: "message_".utf8) { startOfCutChange = scanner.position }
+                try readCall(&scanner, isInBatch: true)
+                startOfCutChange = nil
+            }
         }
         if nameCount == earlierCount { hasMissedName = true }
     }

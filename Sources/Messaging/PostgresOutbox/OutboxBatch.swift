@@ -250,7 +250,9 @@ final class OutboxBatch {
 
     /// Publishes the row and its reason to the room of failed or of migrated rows, as the row's step 0.
     private func report(_ row: Row) {
-        let excerpt = row.row.payload.prefix(OutboxBatch.excerptBytes)
+        // An edit that is cut off may not show which message it changes. Erasure could not find its text, so omit it.
+        let end = row.row.isTruncated ? NamedRooms(in: row.row).startOfCutChange : nil
+        let excerpt = row.row.payload.prefix(min(end ?? .max, OutboxBatch.excerptBytes))
         var json = Array(#"{"id":\#(row.row.key.id),"method":"#.utf8)
         JSONWriter.append(text: String(decoding: row.row.method.utf8.prefix(255), as: UTF8.self), to: &json)
         json += #","reason":"#.utf8

@@ -248,6 +248,12 @@ def erased_invalid_edit(shop: Shop) -> None:
     shop.run("vencejo", "erase", "--room", "orders", "--offset", "1")
     same([row["id"] for row in messages(shop, FAILED) if row], [5])
 
+    commands = [{"publish": {"channel": "desk", "data": "kept"}}, {"message_edit": dict(members[1:] + members[:1])}]
+    shop.insert(("batch", {"commands": commands}))
+    until(lambda: len(messages(shop, FAILED)) == 6, "the failed batch")
+    excerpt = messages(shop, FAILED)[-1]["payload"]
+    assert "kept" in excerpt and "xx" not in excerpt, excerpt[:200]
+
 
 def failed_row_in_a_new_cluster(shop: Shop) -> None:
     """The row waits while the cluster passes through feature level 5."""
