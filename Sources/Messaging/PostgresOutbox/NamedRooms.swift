@@ -28,7 +28,9 @@ struct NamedRooms {
     /// this is above 0, the unread part may name more rooms.
     private var partlyReadMembers = 0
     private var hasMissedName = false
-    /// If the payload is cut off within a command of a batch that changes a message: where that command's call begins.
+    /// Set if the payload is a batch that breaks off inside a `message_…` command, such as an edit. It is the index in
+    /// the payload at which that command's call begins. The record's excerpt stops there, because the edit may not show
+    /// which message it changes, and erasure could then not find the edit's text.
     private(set) var startOfCutChange: Int?
 
     /// False if the call may have been meant for other rooms too. That includes a call that names no room, because its

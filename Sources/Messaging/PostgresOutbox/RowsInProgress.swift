@@ -54,8 +54,10 @@ struct RowsInProgress {
     }
 
     /// Called when the cluster reaches feature level 6, at which partitions begin to store each row's creation. Reopens
-    /// the finished steps, so that the reader sends them again with the creation. Only steps with a *receipt* are
-    /// reopened: the partition recognizes them by it, so none takes effect twice.
+    /// the finished steps, so that the reader sends them again with the creation.
+    ///
+    /// Only steps for stored rooms are reopened. Their partition keeps a *receipt* for each step that it has answered
+    /// (`OutboxReceipt`), and so recognizes the repeat. A step without a receipt would take effect twice.
     func repeatReceipts() { for entry in entries.values { entry.progress.repeatReceipts() } }
 
     /// Forgets the rows that are gone from the table, given the `page` that was read after deleting `keys`. A deletion

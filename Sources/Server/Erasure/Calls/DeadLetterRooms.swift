@@ -48,8 +48,9 @@ package struct DeadLetterRooms: Sendable {
         let recognized = letterByContent(publication, in: room)
         // A client's own message can have an origin too, which names only its user. That message is not a copy.
         guard let origin = MessageBody.origin(of: publication.body), origin.isOfCopy else { return recognized }
-        // Keep what the content shows, because the origin alone may not lead to the original. If this is a dead letter
-        // of a dead letter that had no origin, only the content still names the original.
+        // Keep what the content shows too, because an origin can be incomplete. Suppose that message A became dead
+        // letter B below feature level 6, so B has no origin, and that B later became dead letter C. C's origin then
+        // names only B, but C's content still names A.
         var letter =
             recognized
             ?? ErasureAnswer.Letter(offset: publication.messageOffset, timestamp: publication.timestamp, outline: "{}")

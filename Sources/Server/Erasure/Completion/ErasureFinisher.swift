@@ -72,8 +72,8 @@ package struct ErasureFinisher {
 
     /// Whether `row` comes from an owner that has erasures left to finish. Always false below feature level 6.
     ///
-    /// A partition numbers its erasures, and `applied` and `finished` are such numbers. Only a standby's rows have a
-    /// `completeUntil`.
+    /// A partition numbers its erasures, and `applied` and `finished` are such numbers. `completeUntil` is the time up
+    /// to which a standby's replica has copied the primary, so nil means that this cluster is the primary.
     private func isUnfinished(_ row: ErasureProgress) -> Bool {
         guard row.isOwner, let finished = row.finished else { return false }
         return row.completeUntil == nil ? row.applied > finished : row.applied != cleaned[row.partition] ?? 0
@@ -128,7 +128,8 @@ package struct ErasureFinisher {
         }
         swept = marks.mapValues(\.number)
         nextSweep = MonotonicClock.now() + (MonotonicClock.now() - start) * ErasureFinisher.restPerSearch
-        // Refresh `client.time`, because the round covers only what was erased before that time.
+        // The survey sets `client.time` to the current time on the nodes' clocks. On a standby, the round waits until
+        // the standby has copied everything that the primary had committed at that time.
         await client.survey()
         round = round ?? Round(marks: marks, files: CleanFiles(since: client.time, partitions: partitions))
     }
