@@ -6,7 +6,8 @@ enum OutboxDelay: Equatable {
     /// - The reader has asked to *claim* the partition, which shuts out other readers, and has no answer yet.
     /// - The claim was granted after this batch of rows was read, so another reader may have published them already.
     /// - This batch has sent the partition as many requests as it may.
-    /// - A full disk made the partition refuse a request of the previous batch, and this one would not free any space.
+    /// - A full disk made the partition refuse a request of the previous batch. This batch then sends the partition
+    ///   only requests that free space, such as `history_remove`, and the others wait.
     case routine
     /// The database or the cluster has refused. The reason is reported to the operator.
     case error(String)

@@ -220,8 +220,9 @@ final class RelayedRooms {
         if reply.status == .ok { registered(reply, room) } else { want(reply.room) }
     }
 
-    /// Registers the room again if the reply to a history read shows another epoch. A hub that is catching up is then
-    /// stuck until it gets a `resetNotice`, which would otherwise come only with the room's next message.
+    /// Registers the room again if the reply to a history read shows another epoch. A hub that is catching up ignores
+    /// such a reply, and waits for a `resetNotice`. Registering again produces that notice, which would otherwise come
+    /// only with the room's next message.
     func noteEpoch(_ epoch: UInt64, of name: RoomName) {
         if let room = rooms[name], room.state == .live, room.epoch != epoch { want(name) }
     }

@@ -8,10 +8,11 @@ import Rooms
 enum ErasureKind {
     /// A caller has asked for one message by its offset.
     case singleMessage
-    /// A caller has asked to erase a whole room, or a user. A user's retained messages are erased separately, by a
-    /// search.
+    /// A caller has asked to erase a whole room, or a user. A user's erasure covers only their scheduled messages, and
+    /// expired ones that are still in the log. A search finds and erases the user's messages that rooms still keep.
     case roomOrUser
-    /// A search has asked to erase the messages that it has found, or to rewrite a partition's log.
+    /// A search has asked to erase the messages that it has found, or to rewrite a partition's log. To get only a
+    /// rewrite, the search erases offset 0, which no message has.
     case search
 
     init(of record: ErasureRecord) {

@@ -27,7 +27,8 @@ package struct ErasedOrigins: Sendable {
                 users[user] = max(users[user] ?? 0, record.before)
                 continue
             }
-            // Content whose room is unknown (`anyRoom`) may have been meant for this room, so erase that content too.
+            // A copy can come from a source whose room is unknown (`anyRoom`), such as an outbox row with a syntax
+            // error. That row may have been meant for the erased room, so erasing any whole room also erases the copy.
             if record.scope == .room {
                 let latest = max(rooms[MessageOrigin.Source.anyRoom.room]?.lastRoomErasure ?? 0, record.before)
                 rooms[MessageOrigin.Source.anyRoom.room] = Room(lastRoomErasure: latest)

@@ -5,8 +5,9 @@ import Primitives
 /// before an entry.
 ///
 /// An entry also gets a milestone if old messages were *moved* into it, from the start of the log (`LogSweep`) or from
-/// Redis mode. Moved messages keep their original times, so they do not show what time it was at that entry. The
-/// milestone records that time for a later sweep that starts at the entry.
+/// Redis mode. A later sweep may start reading at that entry. To work out the timestamps of the messages that follow,
+/// the sweep needs the partition's clock at its start. It normally takes the clock from the first message's timestamp,
+/// but a moved message keeps its original, older timestamp. The milestone supplies the clock instead.
 ///
 /// The log's *floor* is the oldest entry that may contain a retained message (`PartitionState.logFloor`).
 ///
