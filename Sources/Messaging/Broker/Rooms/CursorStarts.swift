@@ -7,8 +7,9 @@ import Rooms
 /// a start is the `CursorUpdate` that creates it, at the position where the consumer subscribes. A later start would
 /// move the cursor forward, past messages that a session has been given but has not acknowledged.
 ///
-/// Owners before version 0.6.0 apply every start. A newer owner sets `FetchReply.keepsFirstCursor` when a subscriber's
-/// hub looks up the cursor. The flag tells the hub not to wait for a later start to move the cursor.
+/// After a hub has sent a start, it reads the cursor back, and may find the earlier position of another start. Owners
+/// before version 0.6.0 apply every start, so the hub waits until its own start has moved the cursor. A newer owner
+/// sets `FetchReply.keepsFirstCursor` in its reply, and the hub then subscribes from the position that it has found.
 ///
 /// Older nodes must be able to read all messages, so two signals use existing fields:
 /// - A relay marks an update as a start by sending it twice in one message.

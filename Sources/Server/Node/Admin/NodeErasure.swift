@@ -29,7 +29,7 @@ struct NodeErasure: Sendable {
 extension NodeBackupHost: ErasureHost {}
 
 /// Carries the finisher's requests to other members over the mesh, and answers those for this node directly.
-/// `host.relay` is nil if the node has no peers.
+/// `host.relay` is nil in standalone mode, which has no mesh.
 private struct MeshTransport: ErasureTransport {
     let host: NodeBackupHost
     let dispatcher: AdminDispatcher

@@ -5,9 +5,9 @@ import Primitives
 ///
 /// A *copy* is a message that the cluster has made from another, such as a dead letter. Its origin has `sources`.
 ///
-/// A client's message normally needs no origin, because its sender or its payload names its user. The exception is a
-/// `/ws` message that is stored without a sender, and whose payload a publish hook may have rewritten. Its origin holds
-/// only the true user.
+/// A client's message normally needs no origin, because it is stored with its sender. Some `/ws` messages are stored
+/// without one, and erasure goes by the field `user` of their JSON payload. A publish hook may rewrite that field, so
+/// a message that may have passed a hook gets an origin with the authenticated user, and no `sources`.
 package struct MessageOrigin: Equatable, Sendable {
     /// A message whose content a copy contains.
     package struct Source: Equatable, Sendable {
