@@ -53,8 +53,8 @@ package struct CopiedKeys {
         return written.matches(found, at: time)
     }
 
-    /// Forgets a key. To find the keys that a restarted target lacks, remove those that it has from a copy of these
-    /// digests.
+    /// Forgets a key. After a restart of the target, the export copies these digests, and removes each key that it
+    /// finds on the target. The keys that remain in the copy are those that the target lacks.
     package mutating func remove(_ key: KeyDigest) { values[key.name] = nil }
 
     /// Whether all remaining keys have expired by `time`, which explains why the target lacks them.

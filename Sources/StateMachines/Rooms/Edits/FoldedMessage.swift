@@ -196,8 +196,8 @@ struct FoldedMessage: Sendable {
             FoldedMessage.apply(changeBody, to: &body)
             content = .resident(body)
         } else if editor != nil, let message = try? MessageBody(decoding: body[...]) {
-            // Remember the sender for erasure. Prefer the user in the message's origin, because `senderName` may come
-            // from the payload, which a publish hook can rewrite.
+            // Remember the sender for erasure. A `/ws` message may name its user only in the payload, which a publish
+            // hook can rewrite. Such a message has the true user in its `MessageOrigin`, so look there first.
             let user = message.senderFromOrigin ?? message.senderName.map { UserKey(user: $0) }
             content = .removed(sender: user ?? .unknown)
         }
