@@ -6,8 +6,8 @@ import Primitives
 /// A *copy* is a message that the cluster has made from another, such as a dead letter. Its origin has `sources`.
 ///
 /// A client's message normally needs no origin, because it is stored with its sender. Some `/ws` messages are stored
-/// without one, and erasure goes by the field `user` of their JSON payload. A publish hook may rewrite that field, so
-/// a message that may have passed a hook gets an origin with the authenticated user, and no `sources`.
+/// without a sender, so erasure goes by the field `user` of their JSON payload. A publish hook may rewrite that field.
+/// If such a message may have passed a hook, it therefore gets an origin with the authenticated user, and no `sources`.
 package struct MessageOrigin: Equatable, Sendable {
     /// A message whose content a copy contains.
     package struct Source: Equatable, Sendable {
