@@ -151,8 +151,9 @@ package struct ErasureClient: Sendable {
     /// A request asks a replica to *purge* its log: to save a snapshot, and delete the older files. `KeyPurgeWatch`
     /// asks the replicas of two kinds of log, whose files may still hold content that must be erased:
     /// - A key partition's log, which may have the Redis command that published an erased message.
-    /// - A log from before a replica's state was replaced. It may have writes that were lost in a forced promotion, and
-    ///   that are therefore in no room's history.
+    /// - The log from before a partition's last reset (`CopyState.resetAt`). For example, a former primary is reset
+    ///   when it loads the new primary's snapshot. Its old log may have writes that were lost in a forced promotion,
+    ///   and that are therefore in no room's history.
     func send(_ requests: [KeyPurgeWatch.Request]) async -> [ErasureObstacle] {
         let failures: [Report] = await askEach { transport, node in
             var report = Report(node: node)

@@ -60,10 +60,11 @@ package struct ErasureSweep {
     package mutating func eraseCopies(with record: ErasureRecord?, _ client: inout ErasureClient) async throws {
         var rewritten: Set<Int> = []
         // The search cannot find expired copies, whose bytes may still be in the log. Every partition with copies
-        // therefore needs a rewrite. The request leaves a *mark* in the ledger, so that later sweeps do not repeat it.
+        // therefore needs a rewrite. The request leaves a *mark* in the ledger: a record whose room name contains the
+        // number of erasures so far. A later sweep that finds a mark with the current number need not ask again.
         //
-        // Erasing a message makes all marks outdated. If the first round erases any copies, the marks wait for a second
-        // round, which reads the ledgers again.
+        // Erasing copies raises that number. If the loop's first round erases any, a second round therefore reads the
+        // ledgers again, and only then requests the rewrites.
         for isLast in [isDryRun, true] {
             let ledgers = try await client.ledgers(partitions: partitions)
             let erased = ErasedCopies(ledgers, subject: record, found: previewed)
