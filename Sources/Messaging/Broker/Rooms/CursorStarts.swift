@@ -7,9 +7,10 @@ import Rooms
 /// a start is the `CursorUpdate` that creates it, at the position where the consumer subscribes. A later start would
 /// move the cursor forward, past messages that a session has been given but has not acknowledged.
 ///
-/// After a hub has sent a start, it reads the cursor back, and may find the earlier position of another start. Owners
-/// before version 0.6.0 apply every start, so the hub waits until its own start has moved the cursor. A newer owner
-/// sets `FetchReply.keepsFirstCursor` in its reply, and the hub then subscribes from the position that it has found.
+/// After a hub has sent a start, it reads the cursor back. Suppose that the hub has sent offset 9 but reads 5, because
+/// another start came first. What the hub does then depends on the owner:
+/// - A current owner sets `FetchReply.keepsFirstCursor` in its reply, and the hub subscribes from 5.
+/// - An owner before version 0.6.0 applies every start, so the hub waits until the cursor has moved to 9.
 ///
 /// Older nodes must be able to read all messages, so two signals use existing fields:
 /// - A relay marks an update as a start by sending it twice in one message.

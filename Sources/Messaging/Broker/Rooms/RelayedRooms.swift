@@ -133,7 +133,8 @@ final class RelayedRooms {
         order.removeAll { rooms[$0] == nil || !seen.insert($0).inserted }
     }
 
-    /// Asks the owner for the room's future messages, and for those that this node has missed since the room was live.
+    /// Asks the owner for the room's future messages. If an owner has answered for this room before, also asks for the
+    /// messages that this node has missed, from the offset `next` on.
     private func register(_ name: RoomName) {
         // `order` also has rooms that no hub wants any more.
         guard let room = rooms[name] else { return }

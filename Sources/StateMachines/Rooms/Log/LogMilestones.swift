@@ -5,9 +5,9 @@ import Primitives
 /// before an entry.
 ///
 /// An entry also gets a milestone if old messages were *moved* into it, from the start of the log (`LogSweep`) or from
-/// Redis mode. A later sweep may start reading at that entry. To work out the timestamps of the messages that follow,
-/// the sweep needs the partition's clock at its start. It normally takes the clock from the first message's timestamp,
-/// but a moved message keeps its original, older timestamp. The milestone supplies the clock instead.
+/// Redis mode. A later sweep may start reading at that entry, and must know what the partition's clock was there,
+/// because new messages get their timestamps from that clock. A sweep normally takes the clock from the timestamp of
+/// its first message. A moved message keeps its original, older timestamp, so the milestone supplies the clock instead.
 ///
 /// The log's *floor* is the oldest entry that may contain a retained message (`PartitionState.logFloor`).
 ///
@@ -25,7 +25,7 @@ struct LogMilestones: Sendable {
     /// The bytes of log after which the next milestone is due.
     private static let spacing: UInt64 = 256 << 10
 
-    /// From the log's floor on, oldest first.
+    /// Oldest first. See `drop(below:)` for which ones are kept.
     private var milestones: Deque<Milestone> = []
     /// Bytes of all entries so far.
     private var written: UInt64 = 0
