@@ -18,7 +18,7 @@ final class FoldKeeper {
         case paused(FoldReplay)
     }
 
-    /// The most memory that one round of evictions frees.
+    /// A round of evictions stops once it has freed this much memory.
     private static let evictionBytes = 4 << 20
     /// A spill record with at least this many bytes of bodies closes its log entry.
     private static let entryClosingBytes = 8 << 10

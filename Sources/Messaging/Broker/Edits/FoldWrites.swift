@@ -43,8 +43,8 @@ struct FoldWrites {
     var isReplaying: Bool { replays > 0 }
     /// The partition's number of erasures when the oldest write in flight was added. Nil if nothing is in flight.
     ///
-    /// A rewrite of the log that begins now covers only this many erasures. A write in flight could put back a message
-    /// that a later erasure has removed.
+    /// `LogSweeper` rewrites the log to rid it of erased text. If this count is 3, a rewrite that begins now may report
+    /// only the first three erasures as done. A write in flight could put back text that the fourth has removed.
     var lowestErasureCount: UInt64? { writes.first?.erasures }
 
     func isSpilling(_ version: UInt64, of room: RoomName) -> Bool { version <= spills[room] ?? 0 }

@@ -7,7 +7,7 @@ package struct ErasedOrigins: Sendable {
         /// For each erased offset, the epochs under which a copy may name that message. There can be several, because a
         /// room can get a new epoch and keep its messages.
         ///
-        /// A match ignores time, so that it also catches a copy that was made after the erasure.
+        /// A source with one of these offsets and epochs counts as erased, even if its copy was made after the erasure.
         var epochs: [UInt64: Set<UInt64>] = [:]
         /// The time of the last erasure by offset. To be safe, a source whose offset is unknown counts as erased if it
         /// was published before this time.

@@ -12,7 +12,8 @@ import Rooms
 /// that of this node's prefix, the node can send at once. Otherwise, it takes three steps:
 ///
 /// 1. *Adopt* its own prefix, by writing that prefix's row.
-/// 2. Report the channels under all other prefixes as vacated.
+/// 2. Report the channels under all other prefixes as vacated. These events are not stored in the room. Instead,
+///    `annotate` adds them to one lifecycle message as the forwarder sends it.
 /// 3. *Release* those prefixes, by removing their rows.
 ///
 /// After a crash, the room's next owner starts over from the rows.
@@ -23,7 +24,7 @@ package final class PusherOccupancy {
         /// Waits until the table shows the row that this node has written. A row at or below the offset `beyond` is
         /// left from an earlier adoption, and does not count.
         case adopting(beyond: UInt64, nextWrite: Instant)
-        /// Waits until the forwarder is done with the message that carries the change's events.
+        /// Step 2: waits until the forwarder is done with the message at `Change.offset`.
         case changing(Change)
         /// Repeats the removal of the former prefixes' rows until they are gone, because a busy node may refuse it.
         case releasing([Row], nextWrite: Instant)
@@ -32,7 +33,7 @@ package final class PusherOccupancy {
 
     /// A switch from the former prefixes to this node's.
     private struct Change {
-        /// The offset of the last message to which the former prefixes apply. That message carries `events`.
+        /// The offset of the last message to which the former prefixes apply. `annotate` adds `events` to that message.
         let offset: UInt64
         let formerRows: [Row]
         /// The events for the channels that were occupied at `offset`. They report first the channels under the former
