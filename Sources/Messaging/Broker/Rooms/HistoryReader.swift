@@ -285,7 +285,8 @@ final class HistoryReader {
 
     private func refuse(_ reply: FetchReply, to node: NodeID) {
         var reply = reply
-        reply.status = .busy
+        // After `.notOwner`, the relay asks the next owner. It would pass `.busy` on to the client.
+        reply.status = owner.isServing ? .busy : .notOwner(nil)
         context.send(.fetched(reply), to: node)
     }
 

@@ -219,6 +219,30 @@ struct HistoryReadTests {
         #expect(state.hasIndex && scan.wanted(upTo: state.applied).count == 20)
     }
 
+    @Test(arguments: [0, 1, 2])
+    func `a history that is being read when the owner changes is answered by the new owner`(distance: Int) throws {
+        let cluster = try cluster()
+        spread(2, over: ["long:a"], cluster)
+        let owner = try #require(cluster.owner(of: "long:a"))
+        let successor = owner % 3 + 1
+        let client = MiniClient(cluster, on: (owner - 1 + distance) % 3 + 1)
+        cluster.holdsReads = true
+        let command = client.history("long:a", limit: 10)
+        cluster.run(milliseconds: 10)
+        try #require(!cluster.readsHeld.isEmpty)
+        // The disk answers as soon as the former owner has stopped serving.
+        cluster.onTurn = { [unowned cluster] _, _ in
+            guard cluster.holdsReads, !cluster.broker(owner).isServing(PartitionID(0)) else { return }
+            cluster.holdsReads = false
+            cluster.releaseReads()
+        }
+        _ = cluster.request(owner, .move(PartitionID(0), NodeID(UInt64(successor))))
+        cluster.run(milliseconds: 2000)
+        MiniClient.deliver(cluster, [client])
+        #expect(cluster.owner(of: "long:a") == successor)
+        #expect(offsets(client, command) == [1, 2], "\(client.histories)")
+    }
+
     @Test("a history that nobody waits for any more is not read to its end")
     func abandoned() throws {
         let cluster = try cluster { $0.fetchBytes = 8 << 20 }
