@@ -94,7 +94,7 @@ package struct OutboxExchanges {
         page.hasOtherReader = facts[1] == "t"
         let numbers: [UInt64] = facts[4...].map(OutboxSQL.hash)
         var columns = OutboxColumns(table: numbers[0], types: numbers[1], revision: numbers[2])
-        // `facts[3]` is `OPTIONS:FILE:IS_FROM_TRUNCATE` (`OutboxSQL.sequence`), or empty if the table has no sequence.
+        // `facts[3]` is `VERSION:FILE:IS_FROM_TRUNCATE` (`OutboxSQL.sequence`), or empty if the table has no sequence.
         if case let sequence = facts[3].split(separator: ":"), sequence.count == 3 {
             columns.sequenceVersion = UInt32(truncatingIfNeeded: OutboxSQL.hash(String(sequence[0])))
             columns.sequenceFile = UInt32(sequence[1]) ?? 0
