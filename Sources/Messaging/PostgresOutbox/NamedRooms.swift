@@ -28,9 +28,8 @@ struct NamedRooms {
     /// this is above 0, the unread part may name more rooms.
     private var partlyReadMembers = 0
     private var hasMissedName = false
-    /// Set if the payload is a batch that breaks off inside a `message_…` command, such as an edit. It is the index in
-    /// the payload at which that command's call begins. The record's excerpt stops there, because the edit may not show
-    /// which message it changes, and erasure could then not find the edit's text.
+    /// Where a batch's command begins, if the payload is cut off within it. Nil for a `publish` or a `broadcast`, which
+    /// cannot change an earlier message.
     private(set) var startOfCutChange: Int?
 
     /// False if the call may have been meant for other rooms too. That includes a call that names no room, because its
@@ -82,7 +81,9 @@ struct NamedRooms {
                 partlyReadMembers -= 1
             case "offset":
                 let value = try scanner.value()
-                pendingOffset = scanner.unsigned(value)
+                pendingOffset =
+                    value.kind == .string
+                    ? UInt64(String(decoding: scanner.text(value), as: UTF8.self)) : scanner.unsigned(value)
             default: _ = try scanner.value()
             }
         }
@@ -93,7 +94,8 @@ struct NamedRooms {
         let earlierCount = nameCount
         if try NamedRooms.enter("{", &scanner) {
             while let method = try scanner.nextMember() {
-                if scanner.text(method).starts(with: "message_".utf8) { startOfCutChange = scanner.position }
+                let name = String(decoding: scanner.text(method), as: UTF8.self)
+                if name != "publish", name != "broadcast" { startOfCutChange = scanner.position }
                 try readCall(&scanner, isInBatch: true)
                 startOfCutChange = nil
             }

@@ -254,6 +254,15 @@ def erased_invalid_edit(shop: Shop) -> None:
     excerpt = messages(shop, FAILED)[-1]["payload"]
     assert "kept" in excerpt and "xx" not in excerpt, excerpt[:200]
 
+    # Neither of these is a valid call, but both say which message they were meant to change.
+    quoted = {"channel": "orders", "offset": "1", "data": "xx"}
+    command = {"method": "message_edit", "params": dict(members)}
+    shop.insert(("message_edit", quoted), ("batch", {"commands": [command]}))
+    until(lambda: len(messages(shop, FAILED)) == 8, "the invalid edits")
+    shop.await_empty()
+    shop.run("vencejo", "erase", "--room", "orders", "--offset", "1")
+    same([row["id"] for row in messages(shop, FAILED) if row and "xx" in row["payload"]], [])
+
 
 def failed_row_in_a_new_cluster(shop: Shop) -> None:
     """The row waits while the cluster passes through feature level 5."""
