@@ -128,4 +128,4 @@ class Database(ExitStack):
     def sql(self, text: str, *values: Any) -> list[tuple]:
         with self.connect() as connection:
             cursor = connection.execute(text, values or None)
-            return cursor.fetchall() if cursor.description else []
+            return [] if cursor.description is None else cursor.fetchall()
