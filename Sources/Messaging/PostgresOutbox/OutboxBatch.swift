@@ -13,9 +13,9 @@ import Rooms
 ///   held back, so are all later rows.
 /// - A row that is invalid or has a step that is refused for good has failed. It is done only once it has been reported
 ///   in `failedRoom`.
-/// - After a migration, a row that is taken for an earlier one could in rare cases be a new row (see
-///   `OutboxCreation.mayBeNewRow`). It has not failed, but it is reported too, in `migratedRoom`, so that its content
-///   is never lost.
+/// - A row that is skipped as a rewritten copy of an earlier one could in rare cases be a new row (see
+///   `OutboxCreation.Match`). It has not failed, but each such copy is reported in `migratedRoom`, so that no new row
+///   vanishes unseen.
 final class OutboxBatch {
     /// What has been decided about a row. It outlives the batch, so that a retry sends only the row's open steps.
     final class Progress {
@@ -24,6 +24,10 @@ final class OutboxBatch {
             case decided(hasReceipt: Bool)
         }
 
+        /// See `OutboxCreation.ticket`.
+        let ticket: UInt64
+        /// How often the row has been found rewritten since its first step was sent.
+        private(set) var rewrites = 0
         /// Empty until the row is decoded, and if it cannot be.
         fileprivate var steps: [Step] = []
         fileprivate var openSteps = 0
@@ -34,12 +38,13 @@ final class OutboxBatch {
         fileprivate var sources: [Int: [MessageOrigin.Source]] = [:]
         /// A step without a room was refused. It may be an invalid command of a batch, which was meant for a room.
         fileprivate var hasInvalidStep = false
+        /// The report of the row's `failure`.
         fileprivate var report = Step.open
-        /// A room has refused the report. Below feature level 6, the partition would answer every retry with that
-        /// refusal from its receipt, so retries are sent without one.
+        /// A room has refused the report. Unless the report carries an `OutboxCreation`, the partition would answer
+        /// every retry with that refusal from its receipt, so such retries are sent without a receipt.
         fileprivate var isReportRefused = false
-        /// The row was taken for an earlier one, but could be a new row.
-        fileprivate var isUncertainMatch = false
+        /// This copy of the row was taken for an earlier one, but could be a new row, and has yet to be reported.
+        fileprivate var isUnreportedCopy = false
         /// The row may be deleted.
         fileprivate(set) var isDone = false
         private var isCounted = false
@@ -48,6 +53,10 @@ final class OutboxBatch {
         /// The row's digest when its first step was sent. All its receipts use this one, even if a migration of the
         /// table changes the row's bytes.
         fileprivate var digest: [UInt8]?
+
+        init(ticket: UInt64) { self.ticket = ticket }
+
+        fileprivate var isUnreportedFailure: Bool { failure != nil && report == .open }
 
         /// Reopens the steps that have receipts, so that they are sent again. Those without would take effect twice.
         func repeatReceipts() {
@@ -60,11 +69,12 @@ final class OutboxBatch {
         }
 
         /// Called when the row takes over the progress of an earlier one, but could be a new row.
-        func noteUncertainMatch() {
+        func noteRewrite() {
             // If no step has been sent, the row is published in full, whether it is the earlier one or not.
             guard digest != nil else { return }
-            isUncertainMatch = true
-            isDone = isDone && report != .open
+            rewrites += 1
+            isUnreportedCopy = true
+            isDone = false
         }
 
         /// Returns true once, although a row that stays in the table can be done in several batches.
@@ -72,12 +82,14 @@ final class OutboxBatch {
     }
 
     typealias Row = (row: OutboxRow, progress: Progress)
+    /// What a partition recognizes a repeated step by.
+    private typealias Identity = (receipt: OutboxReceipt, creation: OutboxCreation?)
 
     private static let window = InFlight.Amount(commands: 1024, bytes: 1 << 20)
     /// How much of a row's payload its report quotes.
     private static let excerptBytes = 16 << 10
     private static let migrationReason =
-        "taken for a row that had the same id and payload before created_at or the id sequence changed. "
+        "taken for an earlier row with the same id and payload, which a migration or an UPDATE has rewritten. "
         + "Insert this row again only if it is a new one that has reused the id"
 
     let rows: [Row]
@@ -156,9 +168,9 @@ final class OutboxBatch {
             if step.room == nil, delay != nil { return false }
             steps.removeFirst()
             let hasReceipt = step.room.map(partitions.hub.stores) ?? false
-            perform(step, number: index + 1, of: row) { [self] answer in
+            perform(step, as: identity(ofStep: index + 1, of: row), of: row) { [self] answer in
                 if case .failure(let refusal) = answer, case .migratedRow? = refusal.outcome {
-                    row.progress.isUncertainMatch = true
+                    row.progress.isUnreportedCopy = true
                     row.progress.isRepeat = true
                 } else if case .failure(let refusal) = answer, row.progress.failure == nil {
                     row.progress.failure = (step.room.map { "\($0): " } ?? "") + refusal.reason
@@ -204,15 +216,30 @@ final class OutboxBatch {
 
     private func conclude(_ row: Row) {
         guard row.progress.openSteps == 0 else { return }
-        let needsReport = row.progress.failure != nil || row.progress.isUncertainMatch
-        row.progress.isDone = !needsReport || row.progress.report != .open
+        row.progress.isDone = !row.progress.isUnreportedFailure && !row.progress.isUnreportedCopy
         if !row.progress.isDone { unreported.append(row) }
+    }
+
+    private func identity(ofStep number: Int, of row: Row) -> Identity {
+        var creation = row.row.creation
+        creation?.step = UInt64(number)
+        creation?.ticket = row.progress.ticket
+        let digest = row.progress.digest ?? row.row.key.digest
+        return (OutboxReceipt(id: row.row.key.id, digest: digest, step: number), creation)
+    }
+
+    /// Each copy of a row is reported once, so the receipt depends on the copy's version. If that version covers the
+    /// whole table, it cannot tell copies apart, and each reader makes its own report.
+    private func identity(ofCopy row: Row) -> Identity {
+        let ticket: UInt64 = row.row.creation?.isVersionOfRow == false ? row.progress.ticket : 0
+        let number = Int(truncatingIfNeeded: SplitMix64.mix(~(row.row.creation?.version ?? 0) ^ ticket))
+        return (OutboxReceipt(id: row.row.key.id, digest: row.row.key.digest, step: number), nil)
     }
 
     /// Calls `decided` with a success or with a lasting refusal, unless the step has to be tried again.
     private func perform(
         _ step: OutboxStep,
-        number: Int?,
+        as identity: Identity?,
         of row: Row,
         decided: @escaping (OutboxAnswer) -> Void
     ) {
@@ -221,12 +248,8 @@ final class OutboxBatch {
         if let room, heldRooms.contains(room) { return }
         inFlight = InFlight.Amount(commands: inFlight.commands + 1, bytes: inFlight.bytes + bytes)
         isExclusive = step.runsAlone
-        let digest = row.progress.digest ?? row.row.key.digest
-        row.progress.digest = digest
-        let receipt = number.map { OutboxReceipt(id: row.row.key.id, digest: digest, step: $0) }
-        var creation = row.row.creation
-        creation?.step = UInt64(number ?? 0)
-        partitions.perform(step, as: receipt, creation) { [self] answer in
+        row.progress.digest = row.progress.digest ?? row.row.key.digest
+        partitions.perform(step, as: identity?.receipt, identity?.creation) { [self] answer in
             inFlight = InFlight.Amount(commands: inFlight.commands - 1, bytes: inFlight.bytes - bytes)
             isExclusive = false
             if case .failure(let refusal) = answer, refusal.isTemporary {
@@ -248,22 +271,23 @@ final class OutboxBatch {
         }
     }
 
-    /// Publishes the row and its reason to the room of failed or of migrated rows, as the row's step 0.
+    /// Publishes the row and its reason to the room of failed or of migrated rows. A failure is the row's step 0.
     private func report(_ row: Row) {
+        let failure: String? = row.progress.isUnreportedFailure ? row.progress.failure : nil
         // An edit that is cut off may not show which message it changes. Erasure could not find its text, so omit it.
         let end = row.row.isTruncated ? NamedRooms(in: row.row).startOfCutChange : nil
         let excerpt = row.row.payload.prefix(min(end ?? .max, OutboxBatch.excerptBytes))
         var json = Array(#"{"id":\#(row.row.key.id),"method":"#.utf8)
         JSONWriter.append(text: String(decoding: row.row.method.utf8.prefix(255), as: UTF8.self), to: &json)
         json += #","reason":"#.utf8
-        JSONWriter.append(text: row.progress.failure ?? OutboxBatch.migrationReason, to: &json)
+        JSONWriter.append(text: failure ?? OutboxBatch.migrationReason, to: &json)
         json += #","payload":"#.utf8
         JSONWriter.append(text: String(decoding: excerpt, as: UTF8.self), to: &json)
         let isTruncated = row.row.isTruncated || excerpt.count < row.row.payload.count
         json += #","truncated":\#(isTruncated)}"#.utf8
         let hub = partitions.hub
         // The configuration guarantees only that `failedRoom` stores what it gets.
-        let isQuiet = row.progress.failure == nil && !row.progress.isReportRefused && hub.stores(settings.migratedRoom)
+        let isQuiet = failure == nil && !row.progress.isReportRefused && hub.stores(settings.migratedRoom)
         let room = isQuiet ? settings.migratedRoom : settings.failedRoom
         var message = MessageBody(payload: json[...])
         if hub.acceptsOrigins { message.origin = OutboxBatch.origin(ofReporting: row) }
@@ -272,14 +296,23 @@ final class OutboxBatch {
             hub.publish(token, room: room, body: body[...])
             return nil
         }
-        let hasReceipt = !row.progress.isReportRefused || hub.supportsOutboxCreations && row.row.creation != nil
-        perform(step, number: hasReceipt ? 0 : nil, of: row) { [self] answer in
-            guard case .failure(let refusal) = answer else {
-                row.progress.report = .decided(hasReceipt: hasReceipt && hub.stores(room))
-                return conclude(row)
+        let identity = failure == nil ? identity(ofCopy: row) : identity(ofStep: 0, of: row)
+        let hasReceipt = !row.progress.isReportRefused || hub.supportsOutboxCreations && identity.creation != nil
+        perform(step, as: hasReceipt ? identity : nil, of: row) { [self] answer in
+            switch answer {
+            case .success(.duplicate?) where failure != nil: break
+            case .success: row.progress.isUnreportedCopy = false
+            case .failure(let refusal):
+                guard case .migratedRow? = refusal.outcome else {
+                    row.progress.isReportRefused = true
+                    let reason = "\(room) refuses failed row \(row.row.key.id): \(refusal.reason)"
+                    return hold(room, because: .error(reason))
+                }
+                // The failure of an earlier copy has been reported.
+                row.progress.isUnreportedCopy = true
             }
-            row.progress.isReportRefused = true
-            hold(room, because: .error("\(room) refuses failed row \(row.row.key.id): \(refusal.reason)"))
+            if failure != nil { row.progress.report = .decided(hasReceipt: hasReceipt && hub.stores(room)) }
+            conclude(row)
         }
     }
 

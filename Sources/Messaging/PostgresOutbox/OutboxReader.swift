@@ -93,6 +93,9 @@ package final class OutboxReader {
     /// Reading stops when this many rows wait for the standby, or this many for their deletion, because each read has
     /// to name all rows that it skips.
     private static let skipLimit = 50_000
+    /// A row that has been rewritten this often is deleted by its digest alone. Otherwise a trigger that updates rows
+    /// instead of deleting them would make the reader loop without ever reporting an error.
+    private static let rewriteLimit = 8
     /// A new cluster passes through feature level 5, at which erasure could not find a failed row's record, and a
     /// migration could repeat a row. The reader gives the cluster this long to reach level 6.
     private static let levelWait = Interval.seconds(3)
@@ -236,7 +239,7 @@ package final class OutboxReader {
         let rows: [OutboxBatch.Row] = page.rows.map { row in
             var row = row
             row.creation?.isNew = run.sinceClaim == .seenEmpty
-            return (row, run.rows.progress(of: row))
+            return (row, run.rows.progress(of: row, random: &random))
         }
         let start = api.now
         let batch = OutboxBatch(
@@ -254,7 +257,8 @@ package final class OutboxReader {
         guard let run else { return }
         for (row, progress) in batch.rows where progress.isDone {
             run.schedule.noteFinishedRow()
-            run.deletions.add(row.key, waitsForStandby: settings.waitsForStandby)
+            let key = progress.rewrites < OutboxReader.rewriteLimit ? row.key : row.key.withoutVersion
+            run.deletions.add(key, waitsForStandby: settings.waitsForStandby)
             guard progress.count() else { continue }
             if let reason = progress.failure {
                 counts.failedRows += 1

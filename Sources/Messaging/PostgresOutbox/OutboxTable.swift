@@ -7,10 +7,19 @@ package struct OutboxRowKey: Hashable, Sendable {
     package var digest: [UInt8]
     /// False if the database cannot give the row in UTF-8. The digest then lacks the method and the payload.
     package var isReadable = true
+    /// The row's `OutboxCreation.version`. It keeps a deletion from removing a new row that has the same digest. A key
+    /// without a version names a row by its digest alone.
+    package var version: UInt64?
 
     package init(id: Int64, digest: [UInt8]) {
         self.id = id
         self.digest = digest
+    }
+
+    package var withoutVersion: OutboxRowKey {
+        var key = self
+        key.version = nil
+        return key
     }
 }
 
@@ -65,6 +74,8 @@ package struct OutboxPage: Sendable {
     package var columns: OutboxColumns?
     /// The rows that were to be deleted and are still there, usually because of a lock. They are not among `rows`.
     package var undeleted: Set<Int64> = []
+    /// The IDs of `OutboxRequest.deleting` that are still in use: by `undeleted` rows, rewritten ones or new ones.
+    package var remainingIDs: Set<Int64> = []
     /// Some of the rows that were to be deleted were not found.
     package var hasMissedRows = false
     /// The database shows that another reader has just read the table.

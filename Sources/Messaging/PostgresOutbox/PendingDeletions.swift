@@ -1,6 +1,6 @@
 import Primitives
 
-/// The rows of a PostgreSQL outbox whose API calls are done, but which are still in the table. Each *read* of the table
+/// The rows of a PostgreSQL outbox that have been published, but are still in the table. Each *read* of the table
 /// by `OutboxReader` first deletes some of these rows, and then fetches new rows while it skips the remaining ones.
 ///
 /// Complications:

@@ -22,9 +22,8 @@ package struct OutboxExchanges {
     private var nextSearch = MonotonicClock.now() + OutboxExchanges.searchInterval
     /// Whether the database role may read `pg_stat_activity`. Nil until the database has been asked.
     private var seesSessions: Bool?
-    /// Whether the database role may read the table's system columns, such as `xmin`. Nil until the database has been
-    /// asked, and again after a failed exchange. Those columns show whether a row was written after the table was last
-    /// altered (`OutboxCreation.isNewerThanSchema`).
+    /// Whether the database role may read the table's system columns, which include each row's version (`xmin`). Nil
+    /// until the database has been asked, and again after a failed exchange.
     private var seesSystemColumns: Bool?
     /// Whether a DELETE has ever reported a deleted row. Until then, the reported count is not trusted: a rule or a
     /// trigger can make a DELETE that works report no rows.
@@ -60,8 +59,8 @@ package struct OutboxExchanges {
         }
     }
 
-    /// Runs the statements of `OutboxSQL.exchange`, and tells their results apart by the number of columns. One column
-    /// is the id of a row that was not deleted. Seven are the `facts` about the server and the table
+    /// Runs the statements of `OutboxSQL.exchange`, and tells their results apart by the number of columns. Two columns
+    /// are an ID that the deletion has left in use. Seven are the `facts` about the server and the table
     /// (`OutboxSQL.facts`). The rest is the page: first a head with the table's lowest id, and then the rows.
     private mutating func read(_ request: OutboxRequest, _ options: OutboxSQL.Options, _ connection: PostgresConnection)
         throws(OutboxFailure) -> OutboxPage
@@ -71,7 +70,10 @@ package struct OutboxExchanges {
         let deleted = try connection.run(sql.exchange(request, options)) { values in
             func text(_ column: Int) -> String { String(cString: values[column]) }
             switch values.count {
-            case 1: if let id = Int64(text(0)) { page.undeleted.insert(id) }
+            case 2:
+                guard let id = Int64(text(0)) else { return }
+                page.remainingIDs.insert(id)
+                if text(1) == "t" { page.undeleted.insert(id) }
             case 7: facts = values.indices.map(text)
             case _ where !exchange(&hasHead, with: true): page.lowestID = Int64(text(0))
             default: page.rows.append(OutboxExchanges.row(values, connection))
@@ -84,13 +86,14 @@ package struct OutboxExchanges {
             throw OutboxFailure(reason: "the server is in recovery; connect to the primary")
         }
         let wanted = Set(request.deleting)
-        if let kept = page.rows.first(where: { wanted.contains($0.key) }) {
+        if let kept = page.rows.first(where: { wanted.contains($0.key) || wanted.contains($0.key.withoutVersion) }) {
             let reason = "DELETE has left row \(kept.key.id) in the table; check its rules and triggers"
             throw OutboxFailure(reason: reason, mayBeCausedByOneRow: true)
         }
         countsDeletions = countsDeletions || deleted > 0
-        // If DELETE has found fewer rows than it was given, another reader may have deleted them (`OtherReaderWatch`).
-        page.hasMissedRows = countsDeletions && !options.isolatesRows && deleted < wanted.count
+        // If rows are gone that DELETE has not found, another reader may have deleted them (`OtherReaderWatch`).
+        page.hasMissedRows =
+            countsDeletions && !options.isolatesRows && deleted + page.remainingIDs.count < wanted.count
         page.hasOtherReader = facts[1] == "t"
         let numbers: [UInt64] = facts[4...].map(OutboxSQL.hash)
         var columns = OutboxColumns(table: numbers[0], types: numbers[1], revision: numbers[2])
@@ -106,12 +109,13 @@ package struct OutboxExchanges {
         page.columns = columns
         for index in page.rows.indices {
             page.rows[index].creation?.columns = columns
+            page.rows[index].creation?.isVersionOfRow = options.readsSystemColumns
             page.rows[index].fit(into: request.payloadLimit, isJSONB: facts[2] == "t")
         }
         return page
     }
 
-    /// Decodes one result row of `OutboxSQL.page`. The caller fills in `creation.columns`.
+    /// Decodes one result row of `OutboxSQL.page`. The caller fills in what `creation` says about the table.
     private static func row(_ values: [LibPQ.Text], _ connection: PostgresConnection) -> OutboxRow {
         func number(_ column: Int) -> Int64 { Int64(String(cString: values[column])) ?? 0 }
         var row = OutboxRow(
@@ -126,7 +130,8 @@ package struct OutboxExchanges {
         let method = UInt64(CRC32C.checksum(Array(row.method.utf8)))
         let fingerprint = row.isTruncated ? nil : JSONFingerprint.of(row.payload).map { $0 &+ method }
         row.creation?.fingerprint = fingerprint
-        row.creation?.isNewerThanSchema = String(cString: values[8]) == "t"
+        row.creation?.version = UInt64(clamping: number(8))
+        row.key.version = UInt64(clamping: number(8))
         return row
     }
 }

@@ -116,26 +116,16 @@ package struct OutboxSQL: Sendable {
         """
     }
 
-    /// Whether the row `t` was written after its table was last altered. A migration that moves times first rewrites
-    /// all rows, and then updates the catalog, so such a row is one that is newer than the catalog's rows. Within a
-    /// transaction, `cmin` tells the order, unless a failed deletion has overwritten it.
-    ///
-    /// A savepoint has a higher transaction ID than its transaction. If the rewrite is in a savepoint, a later `GRANT`
-    /// of the same transaction therefore makes the row in `pg_class` look older. The TOAST table's row in `pg_depend`
-    /// is immune to that, because only a rewrite writes it.
-    private static let isNewerThanSchema = """
-        NOT EXISTS (
-            SELECT FROM (
-                SELECT c.xmin AS xid, c.cmin AS command FROM pg_class AS c WHERE c.oid = t.tableoid
-                UNION ALL
-                SELECT a.xmin, a.cmin FROM pg_attribute AS a WHERE attrelid = t.tableoid AND attname = 'created_at'
-                UNION ALL
-                SELECT d.xmin, d.cmin FROM pg_depend AS d WHERE classid = 'pg_class'::regclass
-                    AND objid = (SELECT reltoastrelid FROM pg_class WHERE oid = t.tableoid)
-            ) AS altered
-            WHERE age(xid) < age(t.xmin)
-                OR xid = t.xmin AND (NOT t.xmax = 0 OR command::text::bigint >= t.cmin::text::bigint))
-        """
+    /// A row's `OutboxCreation.version`, as text. Without `xmin`, it is the sum of the file numbers of the table and of
+    /// what depends on the table, such as its sequence. `TRUNCATE` and a restart of the sequence both change that sum.
+    private func version(_ options: Options) -> String {
+        guard !options.readsSystemColumns else { return "xmin::text" }
+        return """
+            (SELECT coalesce(sum(pg_relation_filenode(relation)::bigint), 0)::text FROM unnest(\(relations) || ARRAY(
+                SELECT objid FROM pg_depend WHERE classid = 'pg_class'::regclass
+                    AND refclassid = 'pg_class'::regclass AND refobjid = ANY (\(relations)))) AS relation)
+            """
+    }
 
     /// Results are in the log, so this must never change.
     static func hash(_ text: String) -> UInt64 { text.utf8.reduce(1) { SplitMix64.mix($0 ^ UInt64($1)) } >> 24 }
@@ -168,30 +158,41 @@ package struct OutboxSQL: Sendable {
     }
 
     /// The condition for exactly these rows.
-    private static func matching(_ keys: [OutboxRowKey]) -> String {
-        let digests = keys.map { $0.digest.map { hexadecimal[Int($0)] }.joined() }.joined(separator: ",")
-        let unreadable = array(keys.filter { !$0.isReadable }.map(\.id))
+    private func matching(_ keys: [OutboxRowKey], _ options: Options) -> String {
+        let names: [String] = keys.map { key in
+            key.digest.map { OutboxSQL.hexadecimal[Int($0)] }.joined() + (key.version.map { String($0) } ?? "")
+        }
+        func isAmong(_ keys: [OutboxRowKey]) -> String { "id = ANY (\(OutboxSQL.array(keys.map(\.id))))" }
         return """
-            id = ANY (\(array(keys.map(\.id))))
-            AND encode(CASE WHEN id = ANY (\(unreadable)) THEN \(digestOfUnreadable) ELSE \(digest()) END, 'hex')
-                = ANY ('{\(digests)}')
+            \(isAmong(keys))
+            AND encode(CASE WHEN \(isAmong(keys.filter { !$0.isReadable })) THEN \(OutboxSQL.digestOfUnreadable)
+                    ELSE \(OutboxSQL.digest()) END, 'hex')
+                || CASE WHEN \(isAmong(keys.filter { $0.version == nil })) THEN '' ELSE \(version(options)) END
+                = ANY ('{\(names.joined(separator: ","))}')
             """
     }
 
-    /// Deletes in one transaction, and reads in the next. The results are the IDs of the rows that were not deleted, if
-    /// rows are isolated, the `page`, and the `facts`.
+    /// Deletes in one transaction, and reads in the next. There are three results:
+    /// 1. The IDs to delete that are still in use. If rows are isolated, each says whether its row is still the same.
+    /// 2. The `page`.
+    /// 3. The `facts`.
     func exchange(_ request: OutboxRequest, _ options: Options) -> String {
         let mark = "/* vencejo outbox \(OutboxSQL.hash(table)) reader "
         let ownMark = options.reader.map { "\(mark)\($0) */" } ?? ""
         var statements = [ownMark]
         var skipping = request.skipping
         if !request.deleting.isEmpty {
-            let condition = OutboxSQL.matching(request.deleting)
+            let condition = matching(request.deleting, options)
             statements.append("\(OutboxSQL.begin) SET LOCAL synchronous_commit = on;")
             statements.append(
                 options.isolatesRows ? deleteUnlocked(where: condition) : "DELETE FROM \(table) WHERE \(condition);"
             )
-            statements.append("COMMIT;")
+            statements.append(
+                """
+                SELECT id, \(options.isolatesRows ? condition : "false") FROM \(table)
+                WHERE id = ANY (\(OutboxSQL.array(request.deleting.map(\.id)))); COMMIT;
+                """
+            )
             if options.isolatesRows { skipping += request.deleting.map(\.id) }
         }
         // PostgreSQL 14 hashes the array of `= ANY`, but not that of `<> ALL`.
@@ -224,10 +225,7 @@ package struct OutboxSQL: Sendable {
                 END LOOP;
             END
             """
-        return """
-            SET LOCAL lock_timeout = '1ms'; DO \(quoted(body));
-            SET LOCAL lock_timeout = '2s'; SELECT id FROM \(table) WHERE \(condition);
-            """
+        return "SET LOCAL lock_timeout = '1ms'; DO \(quoted(body)); SET LOCAL lock_timeout = '2s';"
     }
 
     /// Converts the rows of the next page one by one, and leaves the IDs of those that fail in two settings, which last
@@ -277,9 +275,9 @@ package struct OutboxSQL: Sendable {
         let isReadable = "NOT (\(isOversized) OR \(isListed("untranslatable")))"
         return """
             WITH RECURSIVE "outbox.page"
-                (n, total, id, is_cut, digest, method, payload, age, created, is_readable, is_newer) AS (
+                (n, total, id, is_cut, digest, method, payload, age, created, is_readable, version) AS (
                 SELECT 0, 0::bigint, (SELECT id::bigint FROM \(table) AS t ORDER BY t.id LIMIT 1),
-                    false, ''::bytea, ''::bytea, ''::bytea, 0::bigint, 0::bigint, false, false
+                    false, ''::bytea, ''::bytea, ''::bytea, 0::bigint, 0::bigint, false, ''::text
                 UNION ALL
                 SELECT n + 1, total + length(next.payload), next.*
                 FROM "outbox.page" AS last, LATERAL (
@@ -291,13 +289,13 @@ package struct OutboxSQL: Sendable {
                             payload, greatest(\(request.fetchedBytes), length(payload) - \(OutboxRow.tailBytes)) + 1
                         ) AS payload,
                         (1000 * least(1e12, greatest(0, extract(epoch FROM now()) - seconds)))::bigint,
-                        (1e6 * least(1e12, greatest(-1e12, seconds_as_utc)))::bigint, is_readable, is_newer
+                        (1e6 * least(1e12, greatest(-1e12, seconds_as_utc)))::bigint, is_readable, version
                     FROM (
                         SELECT t.id, t.created_at, extract(epoch FROM t.created_at::timestamptz) AS seconds,
                             CASE WHEN pg_typeof(t.created_at) = 'timestamp'::regtype
                                 THEN extract(epoch FROM t.created_at::timestamp)
                                 ELSE extract(epoch FROM t.created_at::timestamptz) END AS seconds_as_utc,
-                            \(options.readsSystemColumns ? OutboxSQL.isNewerThanSchema : "false") AS is_newer,
+                            \(version(options)) AS version,
                             \(isReadable) AS is_readable, \(isOversized) AS is_oversized,
                             \(OutboxSQL.bytes("t.method", if: isReadable)) AS method,
                             CASE WHEN \(isOversized) THEN ''
@@ -308,7 +306,7 @@ package struct OutboxSQL: Sendable {
                 ) AS next
                 WHERE n < \(request.limit) AND (n = 0 OR total <= \(request.bytes))
             )
-            SELECT id, is_cut, digest, method, payload, age, created, is_readable, is_newer FROM "outbox.page"
+            SELECT id, is_cut, digest, method, payload, age, created, is_readable, version FROM "outbox.page"
             WHERE n <= 1 OR total <= \(request.bytes) ORDER BY n;
             """
     }
@@ -327,16 +325,19 @@ package struct OutboxSQL: Sendable {
     /// Describes the sequence that belongs to the table, or to a table behind the view: its version, its data file, and
     /// whether `TRUNCATE … RESTART IDENTITY` has made that file.
     ///
-    /// That command gives new files to the sequence and to the table's TOAST table, in one transaction. An
-    /// `ALTER TABLE` that rewrites the table creates another TOAST table instead, whose file is named after its OID.
-    /// `CLUSTER` with `ALTER SEQUENCE` gives new files to both too, but also updates the row in `pg_sequence`.
+    /// That command gives new files to the sequence and to the TOAST table of the table or of each partition, in one
+    /// transaction. An `ALTER TABLE` that rewrites the table creates another TOAST table instead, whose file is named
+    /// after its OID. `CLUSTER` with `ALTER SEQUENCE` gives new files to both too, but also updates the row in
+    /// `pg_sequence`.
     private var sequence: String {
         """
         SELECT min((
             SELECT pg_sequence.xmin::text || (SELECT relpersistence::text FROM pg_class WHERE oid = seqrelid)
                 || ':'::text || pg_relation_filenode(seqrelid) || ':'::text || EXISTS (
                     SELECT FROM pg_class AS toast
-                    WHERE toast.oid = (SELECT reltoastrelid FROM pg_class WHERE oid = owned.refobjid)
+                    WHERE toast.oid = ANY (ARRAY(
+                            SELECT reltoastrelid FROM pg_class WHERE oid = ANY (
+                                owned.refobjid || ARRAY(SELECT relid::oid FROM pg_partition_tree(owned.refobjid)))))
                         AND toast.relfilenode <> toast.oid AND NOT toast.xmin = pg_sequence.xmin
                         AND toast.xmin = (SELECT xmin FROM pg_class WHERE oid = seqrelid))
             FROM pg_sequence WHERE seqrelid = owned.objid))

@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 
 import migrations
-from shop import FAILED, Shop, Writers, messages, metric, publish, same, subscribe
+from shop import FAILED, MIGRATED, Shop, Writers, messages, metric, publish, same, subscribe
 
 from harness.database import BOUNCER_PORT, PASSWORD, Database, program
 from harness.manual import Page
@@ -552,6 +552,21 @@ def standby(east: Shop) -> None:
     same(messages(west, "orders"), [1, 2, 3, 4, 5])
 
 
+def migration_on_a_standby(east: Shop) -> None:
+    """A standby that is promoted after a migration recognizes the published row."""
+    west = pair(east)
+    allow_deletes = east.refuse_deletes()
+    east.commit("orders", 1)
+    east.await_messages("orders", [1])
+    west.catch_up()
+    east.kill()
+    east.sql(migrations.MIGRATIONS[0])
+    allow_deletes()
+    assert west.promote("--force")["promoted"]
+    east.await_empty()
+    same((messages(west, "orders"), messages(west, FAILED), len(messages(west, MIGRATED))), ([1], [], 1))
+
+
 def switch_over(east: Shop) -> None:
     west = pair(east)
     with Writers(east.database, writers=4, pause=0.1) as writers:
@@ -570,7 +585,7 @@ if __name__ == "__main__":
     drills = [killed_reader, transactions, centrifugo, bad_rows, pgbouncer, quoted_table, wrong_password, doctor]
     drills += [low_level, faults, long_outage, reused_ids, standby, switch_over, unreadable_row, locked_row]
     drills += [without_trigger, reader_without_outbox, oversized_row, unanswered_statement, unlogged_partition]
-    drills += [erased_failed_rows, failed_row_in_a_new_cluster, erased_invalid_edit]
+    drills += [erased_failed_rows, failed_row_in_a_new_cluster, erased_invalid_edit, migration_on_a_standby]
     drills += migrations.DRILLS
     main(
         {"manual": (manual, lambda: Page("web/postgres-outbox.md"))}

@@ -2,7 +2,6 @@
 
 import json
 import re
-import time
 
 from harness.region import until
 from shop import FAILED, MIGRATED, Shop, Writers, messages, metric, same
@@ -98,7 +97,8 @@ def restarted_identity_in_a_migration(shop: Shop) -> None:
     shop.await_messages("orders", [1])
     shop.sql(f"{restart}; {insert % '2026-01-01 11:00'}; GRANT SELECT (created_at) ON vencejo_outbox TO vencejo")
     shop.await_messages("orders", [1, 1])
-    shop.sql(f"{restart}; {MIGRATIONS[0]}; {insert % '2026-01-01 10:15'}")
+    shop.sql(f"TRUNCATE vencejo_outbox; {MIGRATIONS[0]}")
+    shop.sql(f"{restart}; {insert % '2026-01-01 10:15'}")
     shop.await_messages("orders", [1, 1, 1])
     rewrites = "ALTER TABLE vencejo_outbox SET UNLOGGED; ALTER TABLE vencejo_outbox SET LOGGED"
     shop.sql(f"{MIGRATIONS[1]}; {rewrites}; ALTER SEQUENCE vencejo_outbox_id_seq AS integer")
@@ -198,23 +198,30 @@ def reused_id_after_setval(shop: Shop) -> None:
     same([bool(record) for record in messages(shop, MIGRATED)], [False, False])
 
 
-def migration_in_a_savepoint(shop: Shop) -> None:
-    """The rewritten row has a higher transaction ID than the GRANT, although it is older.
-
-    The sequence has to look restarted too, because only then does the row's age matter.
-    """
+def copied_rows(shop: Shop) -> None:
+    """After a migration, a published row is written again while the sequence looks restarted."""
+    insert = """INSERT INTO vencejo_outbox VALUES (DEFAULT, 'publish', '{"channel":"orders","data":%d}', 0, '%s')"""
+    shift = "ALTER TABLE vencejo_outbox ALTER created_at TYPE timestamptz USING created_at + interval '2 hours'"
+    logged = "ALTER TABLE vencejo_outbox SET UNLOGGED; ALTER TABLE vencejo_outbox SET LOGGED"
+    backfill = "UPDATE vencejo_outbox SET partition = 1"
+    copy = """CREATE TEMPORARY TABLE copy AS TABLE vencejo_outbox; TRUNCATE vencejo_outbox RESTART IDENTITY;
+        INSERT INTO vencejo_outbox TABLE copy; DROP TABLE copy"""
+    histories = [(PRECISE, [logged, shift, backfill]), ("2026-01-01", [logged, shift, backfill])]
+    histories += [(PRECISE, [shift, copy]), (PRECISE, [copy])]
     shop.open()
-    shop.refuse_deletes()
-    shop.commit("orders", 1)
-    shop.await_messages("orders", [1])
-    shop.kill()
-    shop.sql("DROP TRIGGER refuse ON vencejo_outbox")
-    shop.sql("ALTER TABLE vencejo_outbox SET UNLOGGED; ALTER TABLE vencejo_outbox SET LOGGED")
-    grant = "GRANT SELECT, SELECT (created_at) ON vencejo_outbox TO PUBLIC"
-    shop.sql(f"BEGIN; SAVEPOINT step; {MIGRATIONS[0]}; RELEASE step; {grant}; COMMIT")
-    shop.start()
-    shop.await_empty()
-    same((messages(shop, "orders"), len(messages(shop, FAILED))), ([1], 1))
+    for number, (created_at, statements) in enumerate(histories):
+        allow_deletes = shop.refuse_deletes()
+        shop.sql(insert % (number, created_at))
+        shop.await_messages("orders", list(range(number + 1)))
+        shop.kill()
+        for statement in statements:
+            shop.sql(statement)
+        allow_deletes()
+        shop.sql("DROP FUNCTION refuse")
+        shop.start()
+        shop.await_empty()
+    same(messages(shop, "orders"), list(range(len(histories))))
+    same([len(messages(shop, room)) for room in (FAILED, MIGRATED)], [3, 1])
 
 
 def backfill_after_a_migration(shop: Shop) -> None:
@@ -254,17 +261,85 @@ def restarted_identity_within_a_second(shop: Shop) -> None:
     row = """(DEFAULT, 'publish', '{"channel":"orders","data":1}', 0, '2026-01-01')"""
     shop.open()
     shop.warm_up()
-    for _ in range(5):
+    for count in range(1, 6):
         shop.sql(f"TRUNCATE vencejo_outbox RESTART IDENTITY; INSERT INTO vencejo_outbox VALUES {row}")
+        shop.await_messages("orders", [1] * count)
+
+
+def identical_rows(shop: Shop, table: str = "vencejo_outbox") -> None:
+    """A row that awaits its deletion is replaced by a new one with the same bytes, which must not vanish unseen."""
+    insert = """INSERT INTO vencejo_outbox VALUES (DEFAULT, 'publish', '{"channel":"%s","data":1}', 0, '2026-01-01')"""
+    truncate = "TRUNCATE vencejo_outbox RESTART IDENTITY"
+    # Each has the messages and records that it leads to.
+    resets = [
+        (truncate, (2, 0)),
+        ("DELETE FROM vencejo_outbox; ALTER SEQUENCE vencejo_outbox_id_seq RESTART", (1, 1)),
+        ("TRUNCATE vencejo_outbox; SELECT setval('vencejo_outbox_id_seq', 1, false)", (1, 1)),
+    ]
+    setval = ("DELETE FROM vencejo_outbox; SELECT setval('vencejo_outbox_id_seq', 1, false)", (1, 1))
+    cases = [(*reset, changes_reader) for reset in resets for changes_reader in (False, True)] + [(*setval, True)]
+    if table == "vencejo_outbox":
+        shop.open()
+        cases.append((*setval, False))
+    for number, (reset, expected, changes_reader) in enumerate(cases):
+        room, records = f"room:{number}", len(messages(shop, MIGRATED))
+        shop.refuse_deletes()
+        shop.sql(f"{truncate}; {insert % room}")
+        shop.await_messages(room, [1])
+        if changes_reader:
+            shop.kill()
+        shop.sql(f"DROP FUNCTION refuse CASCADE; {reset}; {insert % room}")
+        if changes_reader:
+            shop.start()
         shop.await_empty()
-        time.sleep(0.2)
-    # A row is recorded instead if the reader has not seen the empty table before it.
-    assert len(messages(shop, "orders")) > 1
-    assert len(messages(shop, "orders")) == 5 or messages(shop, MIGRATED)
+        same((number, (len(messages(shop, room)), len(messages(shop, MIGRATED)) - records)), (number, expected))
+
+
+def identical_rows_behind_a_view(shop: Shop) -> None:
+    shop.create_table()
+    shop.sql("CREATE VIEW waiting AS SELECT * FROM vencejo_outbox; GRANT SELECT, DELETE ON waiting TO vencejo")
+    shop.add_outbox(table="waiting", name="vencejo_outbox")
+    shop.start()
+    identical_rows(shop, "waiting")
+
+
+def updating_trigger(shop: Shop) -> None:
+    """Every deletion leaves a new version of the row in the table. That is an error, not an endless migration."""
+    shop.open()
+    shop.sql(
+        """CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$ BEGIN
+            UPDATE vencejo_outbox SET partition = partition + 1 WHERE id = OLD.id;
+            RETURN NULL;
+        END $$;
+        CREATE TRIGGER keep BEFORE DELETE ON vencejo_outbox FOR EACH ROW EXECUTE FUNCTION keep()"""
+    )
+    shop.commit("orders", 1)
+    until(lambda: "check its rules and triggers" in shop.log(), "the error")
+    shop.sql("DROP FUNCTION keep CASCADE")
+    shop.await_empty()
+    same((messages(shop, "orders"), len(messages(shop, MIGRATED))), ([1], 8))
+
+
+def restarted_identity_in_partitions(shop: Shop) -> None:
+    shop.sql(
+        """CREATE TABLE vencejo_outbox (id bigserial PRIMARY KEY, method text, payload jsonb, created_at timestamptz)
+            PARTITION BY HASH (id);
+        CREATE TABLE part PARTITION OF vencejo_outbox FOR VALUES WITH (MODULUS 1, REMAINDER 0)"""
+    )
+    shop.grant()
+    shop.add_outbox()
+    shop.start()
+    row = """(DEFAULT, 'publish', '{"channel":"orders","data":1}', '2026-01-01')"""
+    insert = f"TRUNCATE vencejo_outbox RESTART IDENTITY; INSERT INTO vencejo_outbox VALUES {row}"
+    shop.refuse_deletes()
+    shop.sql(insert)
+    shop.await_messages("orders", [1])
+    shop.sql(f"DROP FUNCTION refuse CASCADE; {insert}")
+    shop.await_messages("orders", [1, 1])
 
 
 def advised_migration(shop: Shop) -> None:
-    """The conversion that doctor prints moves no time, whatever the session's time zone."""
+    """The conversion that doctor prints repeats no row and fails none, whatever the session's time zone."""
     shop.open()
     shop.sql(MIGRATIONS[0])
     advice = re.search(r"Make it a timestamptz: (.*'UTC')", shop.run("vencejo", "doctor", "--node", "n1", check=False))
@@ -277,7 +352,7 @@ def advised_migration(shop: Shop) -> None:
     allow_deletes()
     shop.start()
     shop.await_empty()
-    same([messages(shop, room) for room in ("orders", FAILED, MIGRATED)], [[1], [], []])
+    same((messages(shop, "orders"), messages(shop, FAILED), len(messages(shop, MIGRATED))), ([1], [], 1))
     until(lambda: "skips rows that it has already published" in shop.log(), "the log line")
 
 
@@ -368,10 +443,14 @@ DRILLS = [
     shifted_whole_seconds,
     rewritten_sequence,
     reused_id_after_setval,
-    migration_in_a_savepoint,
+    copied_rows,
     backfill_after_a_migration,
     shifted_time_behind_a_view,
     restarted_identity_within_a_second,
+    identical_rows,
+    identical_rows_behind_a_view,
+    updating_trigger,
+    restarted_identity_in_partitions,
     advised_migration,
     failed_rows_in_a_migration,
     view,

@@ -1,6 +1,7 @@
 import Primitives
-import Rooms
 import Testing
+
+@testable import Rooms
 
 extension Partition {
     fileprivate mutating func claim(_ claim: UInt64) throws {
@@ -132,7 +133,7 @@ extension Partition {
             after.columns.createdAtVersion = altersTime ? 1 : 0
             after.microseconds += shift
             after.fingerprint = fingerprint
-            return after.mayBeMigration(of: before)
+            return after.match(before, hasSameBytes: false) != .different
         }
         #expect(isSameRow(altersTime: false, shift: 0, fingerprint: 0))
         #expect(!isSameRow(altersTime: false, shift: 0, fingerprint: 7))
@@ -142,49 +143,32 @@ extension Partition {
         #expect(isSameRow(altersTime: false, shift: 0, fingerprint: nil), "the payload has outgrown what is read")
     }
 
-    @Test(arguments: [0, 3_600_000_000] as [Int64])
-    func `a row that was inserted after a migration and a restart is new unless the times are equal`(shift: Int64)
-        throws
-    {
-        var partition = try Partition(tail: 0)
-        try partition.claim(1)
-        var creation = OutboxCreation(microseconds: 1_000_000, columns: OutboxColumns(table: 1, types: 1, revision: 1))
-        _ = try partition.step(1, row: 1, batch: 1, creation: creation)
-        let before = creation
-        creation.columns.types = 2
-        creation.columns.createdAtVersion = 1
-        creation.microseconds += shift
-        creation.isNewerThanSchema = true
-        #expect(creation.mayBeMigration(of: before), "without a restart, the row may have been updated")
-        creation.columns.sequenceFile = 1
-        _ = try partition.step(1, row: 1, digest: 9, batch: 2, creation: creation)
-        #expect(try partition.read("a", from: 1).count == (shift == 0 ? 1 : 2))
-    }
-
     @Test(arguments: [0, 1234] as [Int64])
-    func `a row that is a time zone away is new after a TRUNCATE, and ambiguous after any other restart`(time: Int64) {
+    func `after a TRUNCATE, a row that is a time zone away is new unless its fraction of a second matches`(time: Int64)
+    {
         var before = OutboxCreation(microseconds: time, columns: OutboxColumns(table: 1, types: 1, revision: 1))
         before.columns.sequenceFile = 1
         var after = before
+        var match: OutboxCreation.Match { after.match(before, hasSameBytes: false) }
+        let withoutRestart: OutboxCreation.Match = time == 0 ? .ambiguous : .probable
         after.microseconds += 3_600_000_000
         after.columns.types = 2
         after.columns.createdAtVersion = 1
         after.columns.isSequenceFromTruncate = true
-        #expect(after.mayBeMigration(of: before), "the TRUNCATE came before the earlier row")
+        #expect(match == withoutRestart, "the TRUNCATE came before the earlier row")
         after.columns.sequenceFile = 2
-        #expect(!after.mayBeMigration(of: before))
+        #expect(match == (time == 0 ? .different : .ambiguous))
         after.columns.isSequenceFromTruncate = false
-        #expect(after.isAmbiguous(with: before), "SET LOGGED gives the sequence a new file too")
+        #expect(match == .ambiguous, "SET LOGGED gives the sequence a new file too")
         after.columns.sequenceVersion = 1
-        #expect(after.mayBeMigration(of: before))
-        #expect(after.isAmbiguous(with: before) == (time == 0), "ALTER SEQUENCE explains the new file")
+        #expect(match == withoutRestart, "ALTER SEQUENCE explains the new file")
         after.columns.table = 2
-        #expect(after.isAmbiguous(with: before), "a restore")
+        #expect(match == .ambiguous, "a restore")
     }
 
     /// Each case is whether the reader has seen the table empty, and whether the catalog shows a TRUNCATE.
     @Test(arguments: [false, true], [false, true])
-    func `after a restart of the IDs, a row with the same bytes is published or recorded`(
+    func `a row that was written again with the same bytes is published or recorded`(
         isNew: Bool,
         isTruncated: Bool
     ) throws {
@@ -193,30 +177,64 @@ extension Partition {
         var creation = OutboxCreation(microseconds: 0, columns: OutboxColumns(table: 1, types: 1, revision: 1))
         creation.step = 1
         _ = try partition.step(1, row: 1, batch: 1, creation: creation)
+        creation.version = 1
+        creation.ticket = 1
         creation.isNew = isNew
-        creation.columns.sequenceFile = 1
+        creation.columns.sequenceFile = isTruncated ? 1 : 0
         creation.columns.isSequenceFromTruncate = isTruncated
-        let outcomes = try [2, 3].map { try partition.step(1, row: 1, batch: $0, creation: creation) }
+        let outcomes = try [2, 3].map { (batch: UInt64) in
+            partition.state = try PartitionState(partition: PartitionID(3), snapshot: partition.state.encodeSnapshot())
+            return try partition.step(1, row: 1, batch: batch, creation: creation)
+        }
         let first = Position(epoch: partition.head("a").epoch, offset: 1)
         let second = Position(epoch: first.epoch, offset: 2)
         let expected: [PublishOutcome] =
-            isNew && isTruncated
+            isNew || isTruncated
             ? [.appended(second), .duplicate(second)] : [.migratedRow(first), .migratedRow(first)]
         #expect(outcomes == expected)
     }
 
-    @Test func `a refusal and a report are repeated as they were, although the row's time has moved`() {
+    @Test(arguments: [false, true])
+    func `only xmin or the reader's own ticket proves that a row is the same`(isVersionOfRow: Bool) {
         var before = OutboxCreation(microseconds: 1, columns: OutboxColumns(table: 1, types: 1, revision: 1))
-        before.columns.sequenceFile = 1
+        before.isVersionOfRow = isVersionOfRow
+        before.isNew = true
         var after = before
-        after.microseconds += 3_600_000_000
-        after.columns.types = 2
-        after.columns.createdAtVersion = 1
+        var match: OutboxCreation.Match { after.match(before, hasSameBytes: true) }
+        #expect(match == .same)
+        after.version = 1
+        #expect(match == .probable, "the reader knows that this is no new row")
+        after = before
+        after.ticket = 1
+        #expect(match == (isVersionOfRow ? .same : .different))
+        after.isNew = false
+        #expect(match == (isVersionOfRow ? .same : .probable))
+    }
+
+    @Test func `after a migration, a refusal is repeated as it was, and a success marks the row as migrated`() {
+        func outcome(repeating first: PublishOutcome, step: UInt64) -> PublishOutcome? {
+            var creation = OutboxCreation(microseconds: 1, columns: OutboxColumns(table: 1, types: 1, revision: 1))
+            creation.step = step
+            creation.columns.sequenceFile = 1
+            func stamp(digest: UInt8) -> OutboxStamp {
+                let receipt = OutboxReceipt(id: 1, digest: [digest], step: 1)
+                var stamp = OutboxStamp(outbox: 1, claim: 1, batch: 1, floor: 1, .step(number: 1, receipt))
+                stamp.creation = creation
+                return stamp
+            }
+            var ledger = OutboxLedger()
+            _ = ledger.admit(OutboxStamp(outbox: 1, claim: 1, batch: 0, floor: 0, .claim))
+            ledger.record(first, of: stamp(digest: 1))
+            creation.microseconds += 3_600_000_000
+            creation.columns.types = 2
+            creation.columns.createdAtVersion = 1
+            return ledger.admit(stamp(digest: 2))
+        }
         let position = Position(epoch: 1, offset: 1)
-        #expect(after.outcome(repeating: .appended(position), of: before) == .appended(position))
-        after.step = 1
-        #expect(after.outcome(repeating: .tableFull, of: before) == .tableFull)
-        #expect(after.outcome(repeating: .appended(position), of: before) == .migratedRow(position))
+        #expect(outcome(repeating: .appended(position), step: 0) == .migratedRow(position))
+        #expect(outcome(repeating: .tableFull, step: 0) == nil)
+        #expect(outcome(repeating: .tableFull, step: 1) == .tableFull)
+        #expect(outcome(repeating: .appended(position), step: 1) == .migratedRow(position))
     }
 
     /// Each case is the sequence's file before and after the migration, the row's time, the new column types, and

@@ -46,6 +46,18 @@ package struct OutboxColumns: Equatable, Sendable {
 /// Partitions recognize a repeated step by its `OutboxReceipt`, a digest of the row's bytes, but a migration changes
 /// those bytes. This type recognizes the row after a migration, and distinguishes it from a new row that reuses its ID.
 package struct OutboxCreation: Equatable, Sendable {
+    /// What a row is, compared with an earlier row that had the same ID.
+    package enum Match: Sendable {
+        /// Certainly the earlier row. It is skipped.
+        case same
+        /// Almost certainly the earlier row, rewritten. It is skipped, and recorded in case it is a new one.
+        case probable
+        /// It may as well be a new row. It is reported as failed, so that a person can decide.
+        case ambiguous
+        /// A new row, which is published.
+        case different
+    }
+
     /// One second in microseconds, the unit of all times in this type.
     private static let second: UInt64 = 1_000_000
     /// All time zones differ by multiples of `zoneStep` (15 minutes), and by at most `zoneSpan` (26 hours).
@@ -58,45 +70,55 @@ package struct OutboxCreation: Equatable, Sendable {
     /// A hash of the row's method and payload that ignores how the JSON is formatted (`JSONFingerprint`). Nil for a
     /// payload that was not read in full, or is not valid JSON.
     package var fingerprint: UInt64?
-    /// The number of the step within its row, from 1. Step 0 is the record of a failed or migrated row.
+    /// The number of the step within its row, from 1. Step 0 is the record of a failed row.
     package var step: UInt64 = 0
-    /// The row was inserted after its `OutboxReader` had found the table empty, so no earlier reader has published it.
+    /// Changes whenever PostgreSQL writes the row again, even with the same content. If `isVersionOfRow`, it is the
+    /// row's `xmin`. Otherwise it stands for the data files of the whole table, and so misses changes of single rows.
+    package var version: UInt64 = 0
+    /// False for a view, and for a role that may read only some columns. Neither can see `xmin`.
+    package var isVersionOfRow = true
+    /// A random number that the `OutboxReader` gives a row when it first reads it. Another reader gives another number.
+    package var ticket: UInt64 = 0
+    /// The row was inserted after its reader had found the table empty, so it has only ever been sent with `ticket`.
     package var isNew = false
-    /// The row was inserted or updated after its table was last altered.
-    package var isNewerThanSchema = false
 
     package init(microseconds: Int64, columns: OutboxColumns) {
         self.microseconds = microseconds
         self.columns = columns
     }
 
-    /// Whether `self` and `earlier` describe the same row, although the row's bytes differ.
-    func isSameRow(as earlier: OutboxCreation) -> Bool {
-        guard !isNew else { return false }
-        return fingerprint == earlier.fingerprint && microseconds == earlier.microseconds || mayBeMigration(of: earlier)
+    /// Compares the row with an earlier one that had the same ID.
+    ///
+    /// - Parameter hasSameBytes: the two rows have the same digest.
+    package func match(_ earlier: OutboxCreation, hasSameBytes: Bool) -> Match {
+        let hasSameTime = microseconds == earlier.microseconds
+        guard hasSameBytes || hasSameTime && fingerprint == earlier.fingerprint || mayBeMigration(of: earlier) else {
+            return .different
+        }
+        if hasSameTime, version == earlier.version, isVersionOfRow || ticket == earlier.ticket { return .same }
+        if isNew, ticket != earlier.ticket { return .different }
+        // Two rows can have the same whole seconds by chance. If even the fractions match, the earlier row was probably
+        // copied out before the TRUNCATE, and back in afterwards.
+        let hasWholeSeconds = max(precision, earlier.precision) == OutboxCreation.second
+        if hasWholeSeconds, columns.wasTruncated(since: earlier.columns) { return .different }
+        return hasSameTime || hasSameBytes || !isAmbiguous(movedFrom: earlier) ? .probable : .ambiguous
     }
 
     /// Whether a change of the columns may have turned `earlier` into `self`. A migration can move `created_at` to
     /// another zone, and round or truncate it.
-    package func mayBeMigration(of earlier: OutboxCreation) -> Bool {
+    private func mayBeMigration(of earlier: OutboxCreation) -> Bool {
         let old = earlier.columns
         let new = columns
         guard old.types != new.types || old.table == new.table && old.revision != new.revision else { return false }
         if let fingerprint, let other = earlier.fingerprint, fingerprint != other { return false }
-        // An `UPDATE` makes a migrated row newer than the schema too, so that alone does not show a new row.
-        let isReplaced = new.wasTruncated(since: old) || isNewerThanSchema && new.mayHaveRestartedIDs(since: old)
-        guard old.createdAtVersion != new.createdAtVersion, !isReplaced else {
-            return microseconds == earlier.microseconds
-        }
+        guard old.createdAtVersion != new.createdAtVersion else { return microseconds == earlier.microseconds }
         let shift = (microseconds &- earlier.microseconds).magnitude
         let rest = shift % OutboxCreation.zoneStep
         return shift < OutboxCreation.zoneSpan + precision && min(rest, OutboxCreation.zoneStep - rest) < precision
     }
 
-    /// Whether `self` may be a migration of `earlier`, but may equally be a new row with the same ID and payload. Such
-    /// a row is neither published nor skipped, but reported as failed, so that a person can decide.
-    package func isAmbiguous(with earlier: OutboxCreation) -> Bool {
-        guard microseconds != earlier.microseconds, mayBeMigration(of: earlier) else { return false }
+    /// Whether a row whose time a migration may have moved could equally be a new row with the same ID and payload.
+    private func isAmbiguous(movedFrom earlier: OutboxCreation) -> Bool {
         if columns.sequenceFile == 0 || columns.mayHaveRestartedIDs(since: earlier.columns) { return true }
         if (microseconds &- earlier.microseconds).magnitude < precision { return false }
         // The times are a time zone apart. The ID may still have been reused, because `setval` leaves no trace. Two
@@ -105,21 +127,6 @@ package struct OutboxCreation: Equatable, Sendable {
         // may have changed `revision`, so whole milliseconds count as round too.
         let roundUnit: UInt64 = columns.types == earlier.columns.types ? 1000 : OutboxCreation.second
         return earlier.precision >= roundUnit
-    }
-
-    /// Whether a row that matches `earlier` could still be a new one, because its time has moved or its ID may have
-    /// been reused. The reader keeps a record of such a row when it skips it.
-    package func mayBeNewRow(after earlier: OutboxCreation) -> Bool {
-        microseconds != earlier.microseconds || columns.sequenceFile != earlier.columns.sequenceFile
-    }
-
-    /// Returns the answer to a repeated step, whose row matches `earlier`. That is `first`, the answer that the step
-    /// got the first time, unless `mayBeNewRow` is true.
-    package func outcome(repeating first: PublishOutcome, of earlier: OutboxCreation) -> PublishOutcome {
-        // A row with a refused step is recorded as a failed row anyway. Step 0 publishes a row's record, so it needs no
-        // record of its own.
-        guard mayBeNewRow(after: earlier), !first.isRefusal, step > 0 else { return first }
-        return .migratedRow(first.sourcePosition)
     }
 
     /// The coarsest power of ten, up to a second, to which the time may have been rounded.
@@ -132,9 +139,9 @@ package struct OutboxCreation: Equatable, Sendable {
     func encode(into writer: inout ByteWriter) {
         writer.writeVarints(step, UInt64(bitPattern: microseconds), columns.table, columns.types, columns.revision)
         writer.write(columns.createdAtVersion)
-        writer.writeVarints(UInt64(columns.sequenceVersion), UInt64(columns.sequenceFile))
+        writer.writeVarints(UInt64(columns.sequenceVersion), UInt64(columns.sequenceFile), version, ticket)
         writer.write(fingerprint ?? 0)
-        writer.write(UInt8(isNew ? 1 : 0) | (isNewerThanSchema ? 2 : 0) | (columns.isSequenceFromTruncate ? 4 : 0))
+        writer.write(UInt8(isNew ? 1 : 0) | (isVersionOfRow ? 2 : 0) | (columns.isSequenceFromTruncate ? 4 : 0))
     }
 
     init(from reader: inout ByteReader) throws(DecodeError) {
@@ -148,11 +155,13 @@ package struct OutboxCreation: Equatable, Sendable {
         columns.createdAtVersion = try reader.read()
         columns.sequenceVersion = UInt32(truncatingIfNeeded: try reader.readVarint())
         columns.sequenceFile = UInt32(truncatingIfNeeded: try reader.readVarint())
+        version = try reader.readVarint()
+        ticket = try reader.readVarint()
         let number: UInt64 = try reader.read()
         fingerprint = number == 0 ? nil : number
         let flags = try reader.readByte()
         isNew = flags & 1 != 0
-        isNewerThanSchema = flags & 2 != 0
+        isVersionOfRow = flags & 2 != 0
         columns.isSequenceFromTruncate = flags & 4 != 0
     }
 }

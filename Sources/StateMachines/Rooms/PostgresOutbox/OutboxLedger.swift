@@ -43,25 +43,23 @@ struct OutboxLedger: Sendable {
 
         func outcome(of receipt: OutboxReceipt, _ creation: OutboxCreation?) -> PublishOutcome? {
             guard let creation else { return receipts[receipt] }
-            let earlier = creations[Step(row: receipt.id, number: creation.step)]
             var outcome = receipts[receipt]
-            if let earlier {
-                // With times in whole seconds, a new row can even have the earlier row's bytes, and so its receipt.
-                if creation.isNew, creation.columns.wasTruncated(since: earlier.creation.columns) { return nil }
-                if let first = outcome {
-                    // A reader may have failed before it wrote the record.
-                    let wasMigrated = earlier.outcome == .migratedRow(first.sourcePosition)
-                    outcome = wasMigrated ? earlier.outcome : creation.outcome(repeating: first, of: earlier.creation)
-                } else if creation.isSameRow(as: earlier.creation) {
-                    outcome =
-                        creation.isAmbiguous(with: earlier.creation)
-                        ? .ambiguousRow(earlier.outcome.sourcePosition)
-                        : creation.outcome(repeating: earlier.outcome, of: earlier.creation)
+            if let earlier = creations[Step(row: receipt.id, number: creation.step)] {
+                switch creation.match(earlier.creation, hasSameBytes: outcome != nil) {
+                case .different: return nil
+                case .same: outcome = earlier.outcome
+                case .ambiguous: outcome = .ambiguousRow(earlier.outcome.sourcePosition)
+                case .probable:
+                    // A row with a refused step fails anyway.
+                    let first = outcome ?? earlier.outcome
+                    outcome = first.isRefusal ? first : .migratedRow(first.sourcePosition)
                 }
             }
+            switch outcome {
+            case .appended?, .migratedRow?: return outcome
             // A reader that sends the creation tries again after these refusals.
-            if case .appended? = outcome { return outcome }
-            return creation.step == 0 || outcome == .changeRefused(.tooManyErasures) ? nil : outcome
+            default: return creation.step == 0 || outcome == .changeRefused(.tooManyErasures) ? nil : outcome
+            }
         }
     }
 

@@ -41,11 +41,11 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
     case copied(applied: LogIndex, byStandby: LogIndex)
     /// See `ErasureLedger`. Since feature level 6.
     case erasureFinished
-    /// A row of a PostgreSQL outbox was not published, because it may be a repeat (`OutboxCreation.isAmbiguous`). The
+    /// A row of a PostgreSQL outbox was not published, because it may be a repeat (`OutboxCreation.Match`). The
     /// position is the earlier row's `sourcePosition`. Since feature level 6.
     case ambiguousRow(Position)
-    /// Like `ambiguousRow`, but the row is almost certainly a repeat (`OutboxCreation.mayBeNewRow`), so it does not
-    /// count as failed. Since feature level 6.
+    /// Like `ambiguousRow`, but the row is almost certainly a repeat, so it does not count as failed. Since feature
+    /// level 6.
     case migratedRow(Position)
 
     /// A condition that does not hold is no refusal, and a `StreamReceipt` has its own verdict.

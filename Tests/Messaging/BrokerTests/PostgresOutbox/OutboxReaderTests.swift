@@ -89,6 +89,12 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         return try all.map { String(decoding: try MessageBody(decoding: $0.body).payload, as: UTF8.self) }
     }
 
+    /// Gives the first row a new version, as an UPDATE or a second INSERT does.
+    func rewriteFirstRow() {
+        table[0].creation?.version += 1
+        table[0].key.version = table[0].creation?.version
+    }
+
     func open(_ receive: @escaping (_ command: UInt64, OutboxAnswer) -> Void) -> SessionID? {
         self.receive = receive
         return hub.openSession()
@@ -115,11 +121,15 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         exchanges.append { [self] in
             if failsReads { return done(.failure(OutboxFailure(reason: "away"))) }
             if isDown, !request.deleting.isEmpty { return done(.failure(OutboxFailure(reason: "down"))) }
-            table.removeAll { request.deleting.contains($0.key) && !locked.contains($0.key.id) }
-            let undeleted = locked.intersection(request.deleting.map(\.id))
+            func isNamed(_ row: OutboxRow) -> Bool {
+                request.deleting.contains(row.key) || request.deleting.contains(row.key.withoutVersion)
+            }
+            table.removeAll { isNamed($0) && !locked.contains($0.key.id) }
+            let undeleted = Set(table.filter(isNamed).map(\.key.id))
             let rows = table.filter { !request.skipping.contains($0.key.id) && !undeleted.contains($0.key.id) }
             var page = OutboxPage(rows: Array(rows.prefix(request.limit)), lowestID: table.first?.key.id)
             page.undeleted = undeleted
+            page.remainingIDs = Set(request.deleting.map(\.id)).intersection(table.map(\.key.id))
             page.hasOtherReader = hasOtherReader
             page.columns = table.first?.creation?.columns
             done(.success(page))
@@ -432,7 +442,7 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
 
     /// Each case is how far the migration moves the row's time, and whether another reader takes over.
     @Test(arguments: [0, 3_600_000_000] as [Int64], [false, true])
-    func `a skipped row is recorded once if its time has moved, and does not count as failed`(
+    func `a skipped row is recorded whenever it is read with a moved time, and does not count as failed`(
         shift: Int64,
         changesReader: Bool
     ) throws {
@@ -457,7 +467,7 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         }
         #expect(scene.table.isEmpty)
         #expect(try scene.messages(in: "a") == ["1"])
-        #expect(try scene.messages(in: "migrated").count == (shift == 0 ? 0 : 1))
+        #expect(try scene.messages(in: "migrated").count == (shift == 0 ? 0 : changesReader ? 2 : 1))
         #expect(scene.cluster.texts(in: "failed").isEmpty)
         #expect(reader.figures.failedRows == 0)
     }
@@ -475,8 +485,49 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
             for _ in 0..<100 where !scene.table.isEmpty { scene.run(reader, milliseconds: 10) }
             row.key.digest[0] = 9
             row.creation?.columns.types = 2
+            row.creation?.version = 1
         }
         #expect(try scene.messages(in: "a") == ["1", "1"])
+    }
+
+    @Test(arguments: [("a", false), ("a", true), ("kick", false), ("bad", false), ("bad", true)])
+    func `a row is recorded each time it is rewritten, and not carried out again`(
+        method: String,
+        changesReader: Bool
+    ) throws {
+        let scene = try OutboxScene([method])
+        var row = scene.table.removeFirst()
+        row.creation = OutboxCreation(microseconds: 1, columns: .init(table: 1, types: 1, revision: 1))
+        row.key.version = 0
+        var reader = scene.makeReader(seed: 1)
+        scene.run(reader, milliseconds: 1000)
+        scene.table = [row]
+        scene.locked = [1]
+        for (index, isRewritten) in [false, true, false, true].enumerated() {
+            if isRewritten { scene.rewriteFirstRow() }
+            if changesReader {
+                reader.stop()
+                reader = scene.makeReader(seed: UInt64(index) + 2)
+            }
+            scene.run(reader, milliseconds: 3000)
+        }
+        scene.locked = []
+        scene.run(reader, milliseconds: 2000)
+        #expect(scene.table.isEmpty)
+        #expect(scene.kicks + scene.cluster.texts(in: "a").count + scene.cluster.texts(in: "failed").count == 1)
+        #expect(try scene.messages(in: "migrated").count == 2)
+    }
+
+    @Test func `a row that is rewritten before every deletion is deleted all the same`() throws {
+        let scene = try OutboxScene(["a"])
+        scene.table[0].creation = OutboxCreation(microseconds: 1, columns: .init(table: 1, types: 1, revision: 1))
+        let reader = scene.makeReader(seed: 1)
+        for _ in 0..<300 where !scene.table.isEmpty {
+            scene.rewriteFirstRow()
+            scene.run(reader, milliseconds: 10)
+        }
+        #expect(scene.table.isEmpty)
+        #expect(try scene.messages(in: "a") == ["1"])
     }
 
     @Test("each new reader starts with a small page, and deletes its rows before it reads a larger one")

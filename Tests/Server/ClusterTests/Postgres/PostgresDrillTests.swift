@@ -37,12 +37,16 @@ extension RealProcesses {
                 "rewritten_sequence",
                 "reused_id_after_setval",
                 "advised_migration",
+                "restarted_identity_in_partitions",
                 "backfill_after_a_migration"
             )
             try await run(
-                "migration_in_a_savepoint",
+                "copied_rows",
                 "shifted_time_behind_a_view",
-                "restarted_identity_within_a_second"
+                "restarted_identity_within_a_second",
+                "identical_rows",
+                "identical_rows_behind_a_view",
+                "updating_trigger"
             )
         }
 
@@ -63,6 +67,6 @@ extension RealProcesses {
         func receipts() async throws { try await run("long_outage", "reused_ids") }
 
         @Test("a standby reads nothing until it is promoted, and then loses and repeats no row", .thorough)
-        func regions() async throws { try await run("standby", "switch_over") }
+        func regions() async throws { try await run("standby", "switch_over", "migration_on_a_standby") }
     }
 }

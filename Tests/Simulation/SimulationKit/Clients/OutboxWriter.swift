@@ -7,7 +7,7 @@ import Sessions
 
 /// An application with a PostgreSQL outbox, and a model of its table. Transactions overlap, commit late or roll back.
 /// Until the faults end, the database has outages, loses replies and notifications, and uses IDs again. Rows are
-/// locked, and from feature level 6 on the table is migrated.
+/// locked, and from feature level 6 on the table is migrated, backfilled, or emptied and filled again.
 final class OutboxWriter: Client {
     /// A reader's connection, in one life of its node.
     private final class Source: OutboxSource {
@@ -52,6 +52,8 @@ final class OutboxWriter: Client {
     /// The committed rows, by ID.
     private var table: [OutboxRow] = []
     private var lastID: Int64 = 0
+    /// The highest `xmin` so far.
+    private var lastVersion: UInt64 = 0
     private var downUntil = Instant.zero
     private var lock: (id: Int64, until: Instant)?
     private var columns = OutboxColumns(table: 1, types: 1, revision: 1)
@@ -66,9 +68,9 @@ final class OutboxWriter: Client {
     /// The committed messages of each room, and the number of committed rows that can never be published.
     private var expected: [String: Set<UInt64>] = [:]
     private var badRows = 0
-    /// How often a row has been in the table when a migration rewrote the sequence. Each time, it may be reported.
+    /// How often a row has been in the table when the sequence got a new file. Each time, it may be reported.
     private var ambiguousRows = 0
-    /// How often a row has been in the table during any migration.
+    /// How often a row has been rewritten.
     private var migratedRows = 0
 
     override var isIdle: Bool { openTransactions == 0 }
@@ -130,6 +132,7 @@ final class OutboxWriter: Client {
         }
         // A migration waits for the writers' transactions.
         if mayMigrate, openTransactions == 0, random.chance(1, in: 10) { migrate() }
+        if mayMigrate, openTransactions == 0, random.chance(1, in: 20) { rewrite(truncating: random.chance(1, in: 2)) }
         write()
         after(random.around(.milliseconds(60))) { [unowned self] in step() }
     }
@@ -139,23 +142,42 @@ final class OutboxWriter: Client {
     private func migrate() {
         (columns.types, columns.revision) = (columns.types + 1, columns.revision + 1)
         columns.createdAtVersion += 1
-        migratedRows += table.count
-        if random.chance(1, in: 4) {
-            columns.sequenceFile += 1
-            ambiguousRows += table.count
-        }
+        columns.isSequenceFromTruncate = false
+        if random.chance(1, in: 4) { replaceSequenceFile() }
         let shift: Int64 = columns.types.isMultiple(of: 2) ? 3_600_000_000 : -3_600_000_000
         for row in table.indices {
             table[row].key.digest = Array(SimulatedLoop.digest(table[row].key.digest).prefix(16))
             table[row].creation?.microseconds += shift
+        }
+        rewrite(truncating: false)
+    }
+
+    /// Gives every row a new version, as a backfill does. With `truncating`, the rows are copied out, and back in after
+    /// `TRUNCATE … RESTART IDENTITY`.
+    private func rewrite(truncating: Bool) {
+        if truncating {
+            replaceSequenceFile()
+            columns.isSequenceFromTruncate = true
+        }
+        migratedRows += table.count
+        lastVersion += 1
+        for row in table.indices {
+            table[row].key.version = lastVersion
+            table[row].creation?.version = lastVersion
             table[row].creation?.columns = columns
         }
+    }
+
+    private func replaceSequenceFile() {
+        columns.sequenceFile += 1
+        ambiguousRows += table.count
     }
 
     private func write() {
         let transaction = transactions.count
         transactions.append(Transaction(begin: simulation.now))
         openTransactions += 1
+        lastVersion += 1
         var rows: [(row: OutboxRow, message: UInt64, rooms: [String])] = []
         for _ in 0...random.below(3) {
             let message = OutboxWriter.firstNumber + UInt64(origins.count)
@@ -180,6 +202,8 @@ final class OutboxWriter: Client {
             let bytes = Array(payload.utf8)
             var row = OutboxRow(key: key, method: method, payload: bytes, isTruncated: false, ageMilliseconds: 0)
             row.creation = OutboxCreation(microseconds: Int64(origins.count) * 10 + 1, columns: columns)
+            row.creation?.version = lastVersion
+            row.key.version = lastVersion
             rows.append((row, message, rooms))
         }
         simulation.after(random.around(.milliseconds(40))) { [unowned self, rows] in
@@ -207,12 +231,16 @@ final class OutboxWriter: Client {
         simulation.after(delay()) { [unowned self] in
             guard simulation.now >= downUntil else { return reply(.failure(OutboxFailure(reason: "an outage"))) }
             let locked: Int64? = lock.flatMap { simulation.now < $0.until ? $0.id : nil }
-            table.removeAll { request.deleting.contains($0.key) && $0.key.id != locked }
+            func isNamed(_ row: OutboxRow) -> Bool {
+                request.deleting.contains(row.key) || request.deleting.contains(row.key.withoutVersion)
+            }
+            table.removeAll { isNamed($0) && $0.key.id != locked }
             if !isStopped, random.chance(1, in: 12) { return reply(.failure(OutboxFailure(reason: "a lost reply"))) }
-            let undeleted = Set(table.filter { request.deleting.contains($0.key) }.map(\.key.id))
+            let undeleted = Set(table.filter(isNamed).map(\.key.id))
             let rows = table.filter { !request.skipping.contains($0.key.id) && !undeleted.contains($0.key.id) }
             var page = OutboxPage(rows: Array(rows.prefix(request.limit)), lowestID: table.first?.key.id)
             page.undeleted = undeleted
+            page.remainingIDs = Set(request.deleting.map(\.id)).intersection(table.map(\.key.id))
             page.columns = columns
             reply(.success(page))
         }
