@@ -179,6 +179,11 @@ def test_drain_fails_unless_everything_has_moved():
     ]:
         node = Node("n1", {"/drain": {}, "/status": [report("n1"), *reports]})
         Cluster(node).run("drain n1 --budget 9s", status, printed, "n1 POST /drain?budget=9s")
+    partitions = [partition("n1", role="leader"), partition("n2")]
+    Cluster(Node("n1", {"/drain": {}, "/status": drain() | dict(partitions=partitions)})).run(
+        "drain n1", 0, "vencejo: warning: no other node has taken over 1 of n1's partitions…\n…1 leaderships left")
+    Cluster(Node("n1", {"/drain": {}, "/status": drain() | dict(health=HEALTHY | dict(missingCopies=2))})).run(
+        "drain n1", 0, "vencejo: warning: stopping n1 may cost a quorum…")
     ends = [Node(name, health=HEALTHY | dict(hasDetour=True)) for name in ("n2", "n3")]
     node = Node("n1", {"/drain": {}, "/status": drain() | dict(health=HEALTHY | dict(hasDetour=True))})
     Cluster(node, ends[0]).run("drain n1", 0, "n1 is empty…")

@@ -13,7 +13,8 @@ struct DrainCommand: AsyncParsableCommand {
         discussion: """
             Shows progress until the node is empty. It then keeps running, drained, until `vencejo undrain`. Exits \
             with 0 if all clients left in time, and with 1 if some were cut off at the end of the budget, or the node \
-            kept leaderships or stopped responding.
+            kept leaderships that another node could take, or stopped responding. Warns if the node still owns \
+            partitions, as it does with a replication factor of 1, or if stopping it may cost a quorum.
             """
     )
 
@@ -38,26 +39,44 @@ struct DrainCommand: AsyncParsableCommand {
         try await cluster.command(path, to: node)
         var shown = ""
         while true {
-            let drain: StatusReport.Drain?
+            let status: StatusReport
             do {
-                drain = try await cluster.status(of: node).drain
+                status = try await cluster.status(of: node)
             } catch {
                 Output.error("vencejo: \(node) stopped responding: \(AdminClient.explain(error))")
                 throw ExitCode.failure
             }
-            guard let drain else {
+            guard let drain = status.drain else {
                 Output.error("vencejo: \(node) was undrained in the meantime")
                 throw ExitCode.failure
             }
             let seconds = drain.elapsedMilliseconds / 1000
             if drain.state == "empty" {
+                // `drain.owners` counts only the partitions that another node could take over.
+                let kept: Int = status.partitions.count { $0.role == "leader" }
+                warnOfOutage(keptPartitions: kept, status)
                 await warnOfDetours(in: cluster)
-                return try report(drain)
+                return try report(drain, keptPartitions: kept)
             }
             let left = "\(drain.state): \(drain.owners) leaderships, \(drain.clients) clients left"
             if left != shown { Output.line("\(node) \(left), \(seconds) s of \(drain.budgetMilliseconds / 1000) s") }
             shown = left
             try await Task.sleep(for: .milliseconds(200))
+        }
+    }
+
+    /// Warns of what stopping the node would cost.
+    private func warnOfOutage(keptPartitions kept: Int, _ status: StatusReport) {
+        if kept > 0 {
+            Output.error(
+                "vencejo: warning: no other node has taken over \(kept) of \(node)'s partitions. If you stop \(node), "
+                    + "they are unavailable unless most of their replicas are on other running nodes."
+            )
+        } else if let missing = status.health?.missingCopies, missing > 0 {
+            Output.error(
+                "vencejo: warning: stopping \(node) may cost a quorum, because other replicas are missing. Do not "
+                    + "stop it until `vencejo status` succeeds."
+            )
         }
     }
 
@@ -72,10 +91,10 @@ struct DrainCommand: AsyncParsableCommand {
         )
     }
 
-    private func report(_ drain: StatusReport.Drain) throws {
+    private func report(_ drain: StatusReport.Drain, keptPartitions kept: Int) throws {
         Output.line(
             "\(node) is empty after \(drain.elapsedMilliseconds) ms: \(drain.moved) clients moved, "
-                + "\(drain.cut) were cut off, \(drain.owners) leaderships left"
+                + "\(drain.cut) were cut off, \(max(drain.owners, kept)) leaderships left"
         )
         if drain.cut > 0 || drain.owners > 0 { throw ExitCode.failure }
     }
