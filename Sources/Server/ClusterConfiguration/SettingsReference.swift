@@ -42,8 +42,8 @@ package enum SettingsReference {
         "namespace": """
         Each `[[namespace]]` table configures the rooms whose names start with a prefix. The longest match wins, \
         and inherits nothing from shorter ones. Retention is an inline table, such as `retention = { time = "7d", \
-        count = 1000 }`, and is not allowed with `best_effort`. The first limit reached applies. Expired messages \
-        leave the disk within minutes, and an empty room is deleted automatically unless it has no time limit.
+        count = 1000 }`, and is not allowed with `best_effort`. The first limit reached applies. A room is deleted \
+        automatically once it is empty and unused.
         """,
         "role": """
         Each `[[role]]` table sets limits for the clients with a role, and adds the role to the metric \

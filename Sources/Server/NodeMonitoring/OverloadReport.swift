@@ -15,7 +15,12 @@ package enum OverloadReport {
                 shards in
                 RoomPriority.allCases.dropFirst().map { ("\($0)", limited(shards).contains($0) ? 1 : UInt64(0)) }
             },
-            Metric("overload_bottleneck", .gauge, "1 while this node has a standing queue here.", by: "stage") {
+            Metric(
+                "overload_bottleneck",
+                .gauge,
+                "1 while work keeps piling up in this stage: cpu, log or link.",
+                by: "stage"
+            ) {
                 shards in
                 Bottleneck.allCases.map { ($0.rawValue, bottlenecks(shards).contains($0) ? 1 : UInt64(0)) }
             },

@@ -129,7 +129,8 @@ package struct ErasureJob {
         return "\(text) The room \(room) is empty or does not exist: --room takes a name, not a pattern."
     }
 
-    /// Lists the places where the nodes may have copies that the job neither finds nor waits for.
+    /// Lists the main places where the nodes may have copies that the job neither finds nor waits for. The manual has
+    /// all of them.
     static func unchecked(for subject: Subject?) -> [String] {
         var places = ["the logs of key partitions, for what Redis scripts published below feature level 5"]
         // Dead letters from below feature level 6 can only be recognized by their content. Any room may once have been

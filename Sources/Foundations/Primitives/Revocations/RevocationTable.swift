@@ -39,7 +39,7 @@ package struct RevocationTable: Equatable, Sendable {
     }
 
     package static let refusal = """
-        the limit of 1,000,000 revoked users, or 64 MiB of their names, is reached: rotate the signing key instead, \
+        the limit of 1,000,000 revoked users, or 64 MiB of revocations, is reached: rotate the signing key instead, \
         or revoke for a shorter time
         """
 

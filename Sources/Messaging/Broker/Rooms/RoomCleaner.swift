@@ -35,8 +35,8 @@ final class RoomCleaner {
     /// Whether to propose the command that removes what has expired. Something must be due, so that an idle partition
     /// writes no needless entries. Only a partition with the format of version 0.1.0 gets the command regardless.
     ///
-    /// The commands are at least `BrokerSettings.housekeeping` apart, or one Raft tick in a partition that is near its
-    /// limit of rooms.
+    /// Rounds of expiry begin at least `BrokerSettings.housekeeping` apart, or one Raft tick in a partition that is
+    /// near its limit of rooms.
     ///
     /// The command also makes the partition forget relays that have long been silent. It is therefore also due when it
     /// is time to look for such relays.

@@ -126,8 +126,8 @@ extension ClusterConfiguration.Cluster {
             \.mode,
             """
             `cluster`: the nodes share all rooms through the built-in replicated log. `standalone`: each node runs on \
-            its own, with every feature that does not need other nodes. `redis` is rejected here; set `backplane` \
-            instead.
+            its own, with every feature that does not need other nodes. To use Redis mode, set `backplane`; `redis` as \
+            the mode only gives an error that says so.
             """
         ),
         .choice(

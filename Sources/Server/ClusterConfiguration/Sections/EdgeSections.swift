@@ -212,7 +212,7 @@ extension ClusterConfiguration.Gateway {
             \.base64JSON,
             """
             What subscribers receive if `b64data` is valid JSON: the `value`, or its `text`. `auto` is `value`, except \
-            that a scalar such as `123` reaches `/ws` as the content of a message.
+            that `/ws` clients get a scalar such as `123` as text.
             """
         ),
         .boolean(
@@ -630,10 +630,13 @@ extension ClusterConfiguration.ServiceLevels {
             \.consumerIdle,
             Interval.seconds(1)...Interval.seconds(3650 * 86_400),
             zero: "no limit",
-            "How long a named consumer may leave a message waiting. For a backlog of 100, two minutes at most."
+            """
+            How long a named consumer may leave a message waiting. A consumer that is 100 or more messages behind is \
+            allowed at most two minutes.
+            """
         ),
         .number("error_ratio", \.errorRatio, 0...1, "Fraction of requests that may fail."),
-        .number("send_error_ratio", \.sendErrorRatio, 0...1, "Fraction of sends that may fail."),
+        .number("send_error_ratio", \.sendErrorRatio, 0...1, "Fraction of writes to clients that may fail."),
         .number("churn_ratio", \.churnRatio, 0...1, "Fraction of connections that may close or reconnect per minute."),
     ]
 }

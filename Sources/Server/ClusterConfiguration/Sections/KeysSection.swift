@@ -84,8 +84,8 @@ extension ClusterConfiguration.Keys {
             \.ack,
             """
             When a write is acknowledged. `quorum`: once a majority of replicas has it. `owner`: once the owner has \
-            written it, as in Redis. That is faster on slow networks, but the owner keeps a second state of the keys, \
-            and unreplicated writes are lost if it fails.
+            written it, as in Redis. That is faster on slow networks, but the owner keeps a second copy of the keys in \
+            memory, and unreplicated writes are lost if it fails.
             """
         ),
         .size(

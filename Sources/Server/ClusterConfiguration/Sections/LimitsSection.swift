@@ -143,8 +143,8 @@ extension ClusterConfiguration.Limits {
             128...(64 << 20),
             """
             Maximum size of a message from a client. A larger one closes a WebSocket with code 1009, and is rejected \
-            by the HTTP API. Redis clients may always publish 4 MiB. JSON is measured as received: some libraries \
-            escape each Cyrillic letter as six bytes, such as `\\u0436`.
+            by the HTTP API. Redis clients may publish 4 MiB regardless of this setting. JSON is measured as received: \
+            some libraries escape each Cyrillic letter as six bytes, such as `\\u0436`.
             """
         ).reloading,
         .integer(
@@ -207,8 +207,8 @@ extension ClusterConfiguration.Limits {
             \.roomsPerPartition,
             16...10_000_000,
             """
-            Maximum rooms in use per partition: those with messages, subscribers, idempotency keys or named \
-            cursors. Beyond that, publishes to new rooms are rejected. Unused rooms make way for new ones.
+            Maximum rooms in use per partition: those with messages, subscribers, idempotency keys, producers, named \
+            cursors or rows. Beyond that, publishes to new rooms are rejected. Unused rooms make way for new ones.
             """
         ),
         .integer(

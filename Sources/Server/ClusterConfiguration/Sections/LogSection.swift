@@ -74,7 +74,7 @@ extension ClusterConfiguration.Log {
             """
             When the log is synced to disk. `always`: before a message is acknowledged. `everysec`: once a second. \
             `never`: when the kernel decides. With the last two, guaranteed and retained rooms can lose acknowledged \
-            messages if all replicas lose power, and nodes warn at startup.
+            messages if a majority of replicas loses power, and nodes warn at startup.
             """
         ),
         .duration(
@@ -114,7 +114,7 @@ extension ClusterConfiguration.Log {
             """
             Log entries between snapshots of a partition. Fewer means faster startup and more disk writes. For Redis \
             keys, the log must also have grown by their size at the last snapshot, and by at least 64 MiB. For rooms, \
-            it must have grown by 16 times the size of their index.
+            it must have grown by 16 times the size of the index that locates the rooms' messages in the log.
             """
         ),
         .size(

@@ -61,7 +61,10 @@ extension ClusterConfiguration.Region {
             \.peerID,
             limit: 36,
             mayBeEmpty: true,
-            "ID of the other cluster, as shown by `vencejo status`. Empty: the first matching cluster is remembered."
+            """
+            ID of the other cluster, as shown by `vencejo status`. If it is empty, this cluster remembers the first \
+            cluster that it pairs with, and refuses any other.
+            """
         ),
         .secret("secret", \.secret, "Shared by the two clusters. At least 16 bytes, and not `cluster.secret`.")
             .reloading,

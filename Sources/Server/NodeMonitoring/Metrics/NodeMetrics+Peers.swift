@@ -137,7 +137,7 @@ extension NodeMetrics {
             lanes(
                 "mesh_lane_queue_bytes",
                 .gauge,
-                "Bytes queued in the lane; for the live lane, at the socket.",
+                "Bytes in each send queue (lane) of a link: bulk for snapshots and the like, live for the rest.",
                 live: { UInt64($0.queuedBytes) },
                 bulk: { UInt64($0.bulkQueuedBytes) }
             ),

@@ -271,8 +271,8 @@ package enum NodeMetrics {
     /// Each figure as a total, and for each webhook.
     private static var webhooks: [Metric<[GatewayMetrics]>] {
         let figures: [(String, PrometheusText.Kind, String, (ForwarderMetrics) -> UInt64)] = [
-            ("events_total", .counter, "Messages delivered to webhooks and the lifecycle stream", \.delivered),
-            ("failures_total", .counter, "Failed deliveries to webhooks and the lifecycle stream", \.failures),
+            ("events_total", .counter, "Messages delivered to webhooks, or to `lifecycle.stream`", \.delivered),
+            ("failures_total", .counter, "Failed deliveries to webhooks, or to `lifecycle.stream`", \.failures),
             ("dead_letters_total", .counter, "Webhook messages that ran out of attempts", \.deadLetters),
             ("missed_total", .counter, "Webhook messages deleted before they were sent", \.missed),
             ("backlog_bytes", .gauge, "Size of the undelivered webhook messages", { UInt64($0.backlogBytes) }),

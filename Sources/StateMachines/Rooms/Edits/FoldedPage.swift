@@ -40,7 +40,8 @@ package struct FoldedPage: Sendable {
     /// The offset at which the page's last message was published. Available before the bodies have been loaded.
     package var lastOffset: UInt64? { messages.last?.offset }
 
-    /// Leaves out the messages whose bodies are in the log, for a caller that has already searched the log.
+    /// Leaves out the messages whose bodies are only in the log. An erasure uses this when it has already scanned the
+    /// room's log, and so has seen those bodies.
     package mutating func dropSpilled() { messages.removeAll { $0.place != nil } }
 
     /// The page's messages. Read this only after all bodies have been loaded, when `wanted` is empty.

@@ -22,7 +22,7 @@ package struct SpillRecord: Sendable {
 
     /// A record takes no more messages once it has `messagesMax` of them, or `bytesMax` bytes of bodies. Records are
     /// kept small, because reading one message means reading its whole record from the log, and changing one means
-    /// scanning its `SpillBlock`.
+    /// scanning the record's index in memory (`SpillBlock`).
     static let messagesMax = 64
     static let bytesMax = 20 << 10
 

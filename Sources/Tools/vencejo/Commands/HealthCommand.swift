@@ -9,7 +9,11 @@ struct HealthCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "health",
         abstract: "Check the node on this machine or in this container; exit with 1 if the check fails.",
-        discussion: "Requests /health/<check> from the node's admin port and prints the answer. It needs no password."
+        discussion: """
+            Requests /health/<check> from the node's admin port and prints the answer. It needs no password. `ready` \
+            checks that the node accepts clients, `live` that its process has not stalled, `socket` that it serves its \
+            clients well, and `cluster` that the whole cluster is healthy.
+            """
     )
 
     enum Check: String, CaseIterable, ExpressibleByArgument {

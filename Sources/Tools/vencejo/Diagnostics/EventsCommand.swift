@@ -13,9 +13,9 @@ struct EventsCommand: AsyncParsableCommand {
         commandName: "events",
         abstract: "Show recent events from all nodes, oldest first.",
         discussion: """
-            Covers failovers and their durations, suspected nodes, quorum loss, membership, placement, drains, and \
-            slow, reconnecting and refused clients. Events that belong together share a line. They survive restarts. \
-            Times are in UTC.
+            Covers failovers and their durations, suspected nodes, quorum loss, membership, placement, drains, Redis \
+            mode's circuit breaker, and slow, reconnecting and refused clients. Events that belong together share a \
+            line. They survive restarts. Times are in UTC.
             """
     )
 
