@@ -47,7 +47,7 @@ package enum SettingsReference {
         """,
         "role": """
         Each `[[role]]` table sets limits for the clients with a role, and adds the role to the metric \
-        `role_connections`. If a user has several roles, the highest override applies. Per-user limits do not \
+        `role_connections`. If a user has several roles, the highest override applies. A role's per-user limits do not \
         apply to clients without a user name.
         """,
         "webhook": "Each `[[webhook]]` table posts a room's messages to a URL (docs/web/webhooks.md).",

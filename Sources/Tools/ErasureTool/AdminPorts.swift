@@ -3,7 +3,7 @@ import ClusterConfiguration
 import Erasure
 import Primitives
 
-/// Carries the command line's erasure requests (`ErasureCalls`) to the admin ports of the cluster's members, including
+/// Carries the command line's erasure requests to the admin ports of the cluster's members, including
 /// those that the configuration file does not list.
 package struct AdminPorts: ErasureTransport {
     private let cluster: ClusterAdmin

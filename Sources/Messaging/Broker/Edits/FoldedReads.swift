@@ -70,6 +70,7 @@ final class FoldedReads {
         }
         var reply = reply
         reply.head.first = page.first
+        // The room's former epochs, which are part of its older messages' IDs.
         reply.lineage = owner.withState { $0.lineage(of: room) }
         load(page, into: reply, for: waiting)
     }

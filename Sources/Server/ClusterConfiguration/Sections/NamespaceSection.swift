@@ -179,7 +179,8 @@ extension ClusterConfiguration.Namespace {
             """
             Delivery class (docs/reference/semantics.md). `best_effort`: ordered but not stored, so disconnected \
             subscribers miss messages. `guaranteed`: acknowledged once a majority of replicas has it on disk, and \
-            replayed after a reconnect. `retained`: the same, for rooms to which you give a long `retention`.
+            replayed after a reconnect. `retained`: the same, meant for rooms with a long `retention`; the audit log \
+            can record who uses them.
             """
         ),
         .choice("priority", \.priority, "Under overload, higher priorities are sent first, and lower ones are shed."),

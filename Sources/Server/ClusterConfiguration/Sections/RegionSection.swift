@@ -40,14 +40,14 @@ extension ClusterConfiguration.Region {
             "peers",
             \.peers,
             """
-            All nodes of the other cluster, as `host:region_port`. A DNS name may stand for several nodes. Empty: \
-            there is no other region, and `region_port` stays closed.
+            All nodes of the other cluster, as `host:region_port`, or `host` for port 7950. A DNS name may stand for \
+            several nodes. Empty: there is no other region, and `region_port` stays closed.
             """
         ).reloading,
         .choice(
             "initial_role",
             \.initialRole,
-            "The role of a cluster that starts with empty data directories. Later, only `vencejo promote` changes it."
+            "The role of a cluster that starts with empty data directories. It has no effect after that."
         ),
         .text(
             "address",

@@ -179,7 +179,11 @@ final class RedisBridge: Sendable {
             Metric("backplane_retried_total", .counter, "Publishes and requests sent again.") {
                 $0.counters.retried + $0.poolRetries
             },
-            Metric("backplane_unplaced_total", .counter, "Channel messages dropped because their room is stored.") {
+            Metric(
+                "backplane_unplaced_total",
+                .counter,
+                "Messages dropped because they reached a stored room by Redis's PUBLISH instead of its stream."
+            ) {
                 $0.counters.unplaced
             },
             Metric("backplane_foreign_peers", .gauge, "Nodes that respond, but are not registered in this Redis.") {

@@ -109,21 +109,28 @@ package enum NodeMetrics {
 
     package static var loops: [Metric<Shards>] {
         [
-            Metric("event_loop_lag_seconds_max", .gauge, "Longest delay of a shard's tick since startup.", by: "shard")
-            {
+            Metric(
+                "event_loop_lag_seconds_max",
+                .gauge,
+                "Longest delay of a shard's event loop since startup.",
+                by: "shard"
+            ) {
                 $0.all.map { (String($0.index), $0.pulse.lateness.max.seconds) }
             },
             Metric(
                 histogram: "event_loop_lag_seconds",
-                "Delay of ticks, across all shards. A shard's clients see the same delay.",
+                "How late the shards' event loops run their timers. Clients see the same delay.",
                 bounds: LoopLag.bounds.map(\.seconds)
             ) { shards in
                 let lags = shards.all.map(\.pulse.lateness)
                 let counts = (0...LoopLag.bounds.count).map { bucket in lags.sum { $0.counts[bucket] } }
                 return (counts, lags.reduce(0) { $0 + $1.total.seconds })
             },
-            Metric("event_loop_stalled_seconds_total", .counter, "Delays of ticks above 40 ms, for the average shard.")
-            {
+            Metric(
+                "event_loop_stalled_seconds_total",
+                .counter,
+                "Total length of event loop stalls that lasted over 40 ms, averaged over the shards."
+            ) {
                 shards -> Double in
                 shards.all.reduce(0) { $0 + $1.pulse.lateness.stalled.seconds } / Double(shards.all.count)
             },
@@ -253,7 +260,11 @@ package enum NodeMetrics {
             Metric(histogram: "message_size_bytes", "Size of broadcast messages, once per shard with subscribers.") {
                 $0.map(\.messageSizes)
             },
-            .counter("client_flushes_total", "Batches in which messages_sent_total was written.", sum: \.flushes),
+            .counter(
+                "client_flushes_total",
+                "Writes to clients' sockets. One write can carry many messages.",
+                sum: \.flushes
+            ),
             .counter(
                 "messages_replayed_total",
                 "Stored messages passed to a single client: for recovery, to catch up, or as a consumer.",
@@ -273,7 +284,7 @@ package enum NodeMetrics {
         let figures: [(String, PrometheusText.Kind, String, (ForwarderMetrics) -> UInt64)] = [
             ("events_total", .counter, "Messages delivered to webhooks, or to `lifecycle.stream`", \.delivered),
             ("failures_total", .counter, "Failed deliveries to webhooks, or to `lifecycle.stream`", \.failures),
-            ("dead_letters_total", .counter, "Webhook messages that ran out of attempts", \.deadLetters),
+            ("dead_letters_total", .counter, "Messages that a webhook has given up on", \.deadLetters),
             ("missed_total", .counter, "Webhook messages deleted before they were sent", \.missed),
             ("backlog_bytes", .gauge, "Size of the undelivered webhook messages", { UInt64($0.backlogBytes) }),
         ]
@@ -383,7 +394,11 @@ package enum NodeMetrics {
             Metric("clock_skew_seconds", .gauge, "How far the node's clock is ahead of the cluster's time.") {
                 ($0.first?.clockSkews.first).map { Double($0.milliseconds) / 1000 }
             },
-            Metric("log_time_lead_seconds", .gauge, "How far a log owned here is ahead of the cluster's time.") {
+            Metric(
+                "log_time_lead_seconds",
+                .gauge,
+                "How far the timestamps in this node's partitions are ahead of the cluster's clock, at most."
+            ) {
                 ($0.map(\.logTimeLead).max() ?? .zero).seconds
             },
             Metric("load_operations", .gauge, "Publishes, command batches and key reads per second, as owner.") {

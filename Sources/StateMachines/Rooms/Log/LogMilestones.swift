@@ -4,10 +4,10 @@ import Primitives
 /// Measures a partition's log without reading it. About every 256 KiB, a milestone records how many bytes were written
 /// before an entry.
 ///
-/// An entry also gets a milestone if old messages were *moved* into it, from the start of the log (`LogSweep`) or from
-/// Redis mode. A later sweep may start reading at that entry, and must know what the partition's clock was there,
-/// because new messages get their timestamps from that clock. A sweep normally takes the clock from the timestamp of
-/// its first message. A moved message keeps its original, older timestamp, so the milestone supplies the clock instead.
+/// A milestone also records the partition's clock. A `LogSweep` needs that clock at the entry where it starts reading,
+/// to recompute the timestamps of the messages that follow. It normally takes the timestamp of its first message. That
+/// fails if old messages were *moved* into the entry, by an earlier sweep or from Redis mode, because they keep their
+/// original timestamps. Such an entry therefore always gets a milestone.
 ///
 /// The log's *floor* is the oldest entry that may contain a retained message (`PartitionState.logFloor`).
 ///

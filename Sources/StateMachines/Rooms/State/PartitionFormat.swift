@@ -9,8 +9,8 @@ package enum PartitionFormat {
     /// have separate positions. Shared cursors have no user.
     static let user: UInt8 = 4
     /// From this format on, a room remembers in which epoch each message was published (`EpochLineage`), so that
-    /// message ids stay the same in a new epoch. Also, commands name their user (`Author`), and cursors have
-    /// `CursorDetails`.
+    /// message ids stay the same in a new epoch. Also, commands name their user (`Author`), and cursors record their
+    /// user and their failed attempts (`CursorDetails`).
     package static let identity: UInt8 = 5
     /// From this format on, rooms that are durable streams have a `StreamState`. A partition adopts it with its first
     /// `StreamCommand`.
@@ -26,7 +26,8 @@ package enum PartitionFormat {
     static let edit: UInt8 = 8
     /// From this format on, the state has an `ErasureLedger`. A partition adopts it with its first erasure.
     static let erasure: UInt8 = 9
-    /// From this format on, the state has an `OutboxLedger`. A partition adopts it with its first `OutboxStamp`.
+    /// From this format on, the state has an `OutboxLedger`. A partition adopts it with its first command from a
+    /// PostgreSQL outbox.
     static let outbox: UInt8 = 10
     /// From this format on, the `OutboxLedger` records when rows were created (`OutboxCreation`), to recognize them
     /// after a migration of their table. A partition adopts the format with the first such record.

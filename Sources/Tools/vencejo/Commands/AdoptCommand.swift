@@ -9,9 +9,10 @@ struct AdoptCommand: ParsableCommand {
         commandName: "adopt",
         abstract: "Declare that a node's data directory was moved, and that the original is off for good.",
         discussion: """
-            Run it on the node's machine when the copy is complete, before the node starts or while it waits. The \
-            node then needs a majority of the members instead of all, and rooms keep their epochs. Never use it on \
-            an older copy, such as a restored image: acknowledged messages could be lost unnoticed. See \
+            Run it on the node's machine when the copy is complete, before the node starts or while it is starting. A \
+            node whose directory was copied normally waits to hear from all other members. After this command, it \
+            waits only for a majority, and rooms keep their epochs. Never use it on an older copy, such as a restored \
+            image: acknowledged messages could be lost unnoticed. See \
             docs/operations/recovery.md#moving-a-data-directory.
             """
     )

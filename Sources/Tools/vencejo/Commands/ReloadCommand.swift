@@ -11,8 +11,8 @@ struct ReloadCommand: AsyncParsableCommand {
         commandName: "reload",
         abstract: "Make every node reread its configuration file.",
         discussion: """
-            Each node reads its own file, so install the new one everywhere first. Clients stay connected, except \
-            those whose rights it withdraws. A file with an error changes nothing. Exit code 1 unless all nodes took \
+            Each node reads its own file, so install the new one everywhere first. Clients stay connected, unless the \
+            change affects what they may do. A file with an error changes nothing. Exit code 1 unless all nodes took \
             their files.
             """
     )
