@@ -179,11 +179,13 @@ def test_drain_fails_unless_everything_has_moved():
     ]:
         node = Node("n1", {"/drain": {}, "/status": [report("n1"), *reports]})
         Cluster(node).run("drain n1 --budget 9s", status, printed, "n1 POST /drain?budget=9s")
-    partitions = [partition("n1", role="leader"), partition("n2")]
-    Cluster(Node("n1", {"/drain": {}, "/status": drain() | dict(partitions=partitions)})).run(
-        "drain n1", 0, "vencejo: warning: no other node has taken over 1 of n1's partitions…\n…1 leaderships left")
-    Cluster(Node("n1", {"/drain": {}, "/status": drain() | dict(health=HEALTHY | dict(missingCopies=2))})).run(
-        "drain n1", 0, "vencejo: warning: stopping n1 may cost a quorum…")
+    nodes = [member("n1"), member("n2"), member("n3"), member("n4") | dict(state="down")]
+    safe = [partition("n2", ["n1", "n2", "n3"]), partition("n2", ["n2"])]
+    lost = [partition("n1", ["n1"], "leader"), partition("n2", ["n1", "n2"]), partition("n2", ["n1", "n2", "n4"])]
+    warned = "…stopping n1 makes 3 of the …\n…1 leaderships left"
+    for partitions, printed in (safe, "n1 is empty…"), (safe + lost, warned):
+        status = drain() | dict(nodes=nodes, partitions=partitions)
+        Cluster(Node("n1", {"/drain": {}, "/status": status})).run("drain n1", 0, printed)
     ends = [Node(name, health=HEALTHY | dict(hasDetour=True)) for name in ("n2", "n3")]
     node = Node("n1", {"/drain": {}, "/status": drain() | dict(health=HEALTHY | dict(hasDetour=True))})
     Cluster(node, ends[0]).run("drain n1", 0, "n1 is empty…")

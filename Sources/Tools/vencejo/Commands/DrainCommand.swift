@@ -13,8 +13,8 @@ struct DrainCommand: AsyncParsableCommand {
         discussion: """
             Shows progress until the node is empty. It then keeps running, drained, until `vencejo undrain`. Exits \
             with 0 if all clients left in time, and with 1 if some were cut off at the end of the budget, or the node \
-            kept leaderships that another node could take, or stopped responding. Warns if the node still owns \
-            partitions, as it does with a replication factor of 1, or if stopping it may cost a quorum.
+            kept leaderships that another node could take, or stopped responding. Warns if stopping the node would \
+            leave partitions without a quorum.
             """
     )
 
@@ -52,11 +52,9 @@ struct DrainCommand: AsyncParsableCommand {
             }
             let seconds = drain.elapsedMilliseconds / 1000
             if drain.state == "empty" {
-                // `drain.owners` counts only the partitions that another node could take over.
-                let kept: Int = status.partitions.count { $0.role == "leader" }
-                warnOfOutage(keptPartitions: kept, status)
+                warnOfOutage(status)
                 await warnOfDetours(in: cluster)
-                return try report(drain, keptPartitions: kept)
+                return try report(drain, keptPartitions: status.partitions.count { $0.role == "leader" })
             }
             let left = "\(drain.state): \(drain.owners) leaderships, \(drain.clients) clients left"
             if left != shown { Output.line("\(node) \(left), \(seconds) s of \(drain.budgetMilliseconds / 1000) s") }
@@ -65,19 +63,18 @@ struct DrainCommand: AsyncParsableCommand {
         }
     }
 
-    /// Warns of what stopping the node would cost.
-    private func warnOfOutage(keptPartitions kept: Int, _ status: StatusReport) {
-        if kept > 0 {
-            Output.error(
-                "vencejo: warning: no other node has taken over \(kept) of \(node)'s partitions. If you stop \(node), "
-                    + "they are unavailable unless most of their replicas are on other running nodes."
-            )
-        } else if let missing = status.health?.missingCopies, missing > 0 {
-            Output.error(
-                "vencejo: warning: stopping \(node) may cost a quorum, because other replicas are missing. Do not "
-                    + "stop it until `vencejo status` succeeds."
-            )
+    /// Warns of partitions that would lack a quorum without the node.
+    private func warnOfOutage(_ status: StatusReport) {
+        let running = Set(status.nodes.filter { $0.state == "up" || $0.state == "leaving" }.map(\.name))
+        let lost: Int = status.partitions.count { partition in
+            let others: Int = partition.replicas.count { $0 != node && running.contains($0) }
+            return partition.replicas.contains(node) && others * 2 <= partition.replicas.count
         }
+        guard lost > 0 else { return }
+        Output.error(
+            "vencejo: warning: stopping \(node) makes \(lost) of the partitions unavailable, because too few of their "
+                + "replicas are on other running nodes"
+        )
     }
 
     /// Only the two ends of a detour report it, and they do not name the node that carries it.
@@ -91,6 +88,7 @@ struct DrainCommand: AsyncParsableCommand {
         )
     }
 
+    /// - Parameter kept: all partitions that the node owns. `drain.owners` has only those that another could take over.
     private func report(_ drain: StatusReport.Drain, keptPartitions kept: Int) throws {
         Output.line(
             "\(node) is empty after \(drain.elapsedMilliseconds) ms: \(drain.moved) clients moved, "
