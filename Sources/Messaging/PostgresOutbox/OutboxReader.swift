@@ -93,9 +93,6 @@ package final class OutboxReader {
     /// Reading stops when this many rows wait for the standby, or this many for their deletion, because each read has
     /// to name all rows that it skips.
     private static let skipLimit = 50_000
-    /// A row that has been rewritten this often is deleted by its digest alone. Otherwise a trigger that updates rows
-    /// instead of deleting them would make the reader loop without ever reporting an error.
-    private static let rewriteLimit = 8
     /// A new cluster passes through feature level 5, at which erasure could not find a failed row's record, and a
     /// migration could repeat a row. The reader gives the cluster this long to reach level 6.
     private static let levelWait = Interval.seconds(3)
@@ -257,7 +254,7 @@ package final class OutboxReader {
         guard let run else { return }
         for (row, progress) in batch.rows where progress.isDone {
             run.schedule.noteFinishedRow()
-            let key = progress.rewrites < OutboxReader.rewriteLimit ? row.key : row.key.withoutVersion
+            let key = progress.isRewrittenTooOften ? row.key.withoutVersion : row.key
             run.deletions.add(key, waitsForStandby: settings.waitsForStandby)
             guard progress.count() else { continue }
             if let reason = progress.failure {

@@ -317,7 +317,7 @@ def updating_trigger(shop: Shop) -> None:
     until(lambda: "check its rules and triggers" in shop.log(), "the error")
     shop.sql("DROP FUNCTION keep CASCADE")
     shop.await_empty()
-    same((messages(shop, "orders"), len(messages(shop, MIGRATED))), ([1], 8))
+    same((messages(shop, "orders"), len(messages(shop, MIGRATED)), len(messages(shop, FAILED))), ([1], 7, 1))
 
 
 def restarted_identity_in_partitions(shop: Shop) -> None:

@@ -194,6 +194,16 @@ extension Partition {
         #expect(outcomes == expected)
     }
 
+    @Test func `a receipt from below feature level 6 does not prove that a row is the same`() throws {
+        var partition = try Partition()
+        try partition.claim(1)
+        _ = try partition.step(1, row: 1, batch: 1)
+        var creation = OutboxCreation(microseconds: 1, columns: OutboxColumns(table: 1, types: 1, revision: 1))
+        creation.step = 1
+        let first = Position(epoch: partition.head("a").epoch, offset: 1)
+        #expect(try partition.step(1, row: 1, batch: 2, creation: creation) == .migratedRow(first))
+    }
+
     @Test(arguments: [false, true])
     func `only xmin or the reader's own ticket proves that a row is the same`(isVersionOfRow: Bool) {
         var before = OutboxCreation(microseconds: 1, columns: OutboxColumns(table: 1, types: 1, revision: 1))

@@ -44,16 +44,15 @@ struct OutboxLedger: Sendable {
         func outcome(of receipt: OutboxReceipt, _ creation: OutboxCreation?) -> PublishOutcome? {
             guard let creation else { return receipts[receipt] }
             var outcome = receipts[receipt]
-            if let earlier = creations[Step(row: receipt.id, number: creation.step)] {
-                switch creation.match(earlier.creation, hasSameBytes: outcome != nil) {
-                case .different: return nil
-                case .same: outcome = earlier.outcome
-                case .ambiguous: outcome = .ambiguousRow(earlier.outcome.sourcePosition)
-                case .probable:
-                    // A row with a refused step fails anyway.
-                    let first = outcome ?? earlier.outcome
-                    outcome = first.isRefusal ? first : .migratedRow(first.sourcePosition)
-                }
+            let earlier = creations[Step(row: receipt.id, number: creation.step)]
+            guard let first = outcome ?? earlier?.outcome else { return nil }
+            // A receipt from below feature level 6 has no creation, so nothing proves that its row is this one.
+            switch earlier.map({ creation.match($0.creation, hasSameBytes: outcome != nil) }) ?? .probable {
+            case .different: return nil
+            case .same: outcome = earlier?.outcome
+            case .ambiguous: outcome = .ambiguousRow(first.sourcePosition)
+            // A row with a refused step fails anyway.
+            case .probable: outcome = first.isRefusal ? first : .migratedRow(first.sourcePosition)
             }
             switch outcome {
             case .appended?, .migratedRow?: return outcome

@@ -518,7 +518,7 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         #expect(try scene.messages(in: "migrated").count == 2)
     }
 
-    @Test func `a row that is rewritten before every deletion is deleted all the same`() throws {
+    @Test func `a row that is rewritten before every deletion fails, and is deleted all the same`() throws {
         let scene = try OutboxScene(["a"])
         scene.table[0].creation = OutboxCreation(microseconds: 1, columns: .init(table: 1, types: 1, revision: 1))
         let reader = scene.makeReader(seed: 1)
@@ -527,6 +527,7 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
             scene.run(reader, milliseconds: 10)
         }
         #expect(scene.table.isEmpty)
+        expectSame([reader.figures.failedRows, UInt64(scene.cluster.texts(in: "failed").count)], [1, 1])
         #expect(try scene.messages(in: "a") == ["1"])
     }
 

@@ -72,6 +72,8 @@ final class OutboxWriter: Client {
     private var ambiguousRows = 0
     /// How often a row has been rewritten.
     private var migratedRows = 0
+    /// The same, by payload. A row that is rewritten too often fails.
+    private var rewrites: [[UInt8]: Int] = [:]
 
     override var isIdle: Bool { openTransactions == 0 }
     override var state: String { table.first.map { "the outbox has \(table.count) rows, from \($0.key.id) on" } ?? "" }
@@ -162,6 +164,8 @@ final class OutboxWriter: Client {
         migratedRows += table.count
         lastVersion += 1
         for row in table.indices {
+            rewrites[table[row].payload, default: 0] += 1
+            if rewrites[table[row].payload] ?? 0 >= 8 { ambiguousRows += 1 }
             table[row].key.version = lastVersion
             table[row].creation?.version = lastVersion
             table[row].creation?.columns = columns
