@@ -28,8 +28,8 @@ struct NamedRooms {
     /// this is above 0, the unread part may name more rooms.
     private var partlyReadMembers = 0
     private var hasMissedName = false
-    /// Where a batch's command begins, if the payload is cut off within it. Nil for a `publish` or a `broadcast`, which
-    /// cannot change an earlier message.
+    /// Where the parameters of a batch's command begin, if the payload is cut off or invalid within them. Nil for a
+    /// `publish` or a `broadcast`, which cannot change an earlier message.
     private(set) var startOfCutChange: Int?
 
     /// False if the call may have been meant for other rooms too. That includes a call that names no room, because its

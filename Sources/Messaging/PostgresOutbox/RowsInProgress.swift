@@ -4,9 +4,11 @@ import Rooms
 /// How far an `OutboxReader` has got with the rows that may still be in its table. Each row is an API call of one or
 /// more *steps*, such as the publish to one room of a broadcast.
 ///
-/// A schema migration or an `UPDATE` can rewrite a row that is already published, so that its deletion misses it. When
-/// the row is read again, its `OutboxCreation` shows that it is a known row, and its finished steps are not repeated.
-/// The partitions make the same comparison, but only for stored rooms, and only from feature level 6.
+/// A schema migration or an `UPDATE` can rewrite a row that is already published, so that its deletion misses it. Each
+/// row therefore comes with its *creation* (`OutboxCreation`): its `created_at`, a hash of its JSON value, and the
+/// versions of the row and of the table's schema. When the row is read again, the creation shows that it is a known
+/// row, and its finished steps are not repeated. The partitions make the same comparison, but only for stored rooms,
+/// and only from feature level 6.
 struct RowsInProgress {
     private struct Entry {
         let key: OutboxRowKey

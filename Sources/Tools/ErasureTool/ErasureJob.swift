@@ -71,7 +71,7 @@ package struct ErasureJob {
         for outbox in configuration.postgresOutboxes {
             summary.notChecked.append(
                 "PostgreSQL outbox \(outbox.name): its table, and the failed rows in \(outbox.failedRoom) "
-                    + "and the migrated rows in \(outbox.migratedRoom) that are from below feature level 6"
+                    + "and the records of outbox rows in \(outbox.migratedRoom) that are from below feature level 6"
             )
         }
         var sweep = ErasureSweep(partitions: partitions, isDryRun: isDryRun) { partition, found in

@@ -8,8 +8,8 @@ import Rooms
 /// A *change* (an edit, append or removal of an earlier message) may have to wait, and the later commands of its relay
 /// wait behind it. There are two reasons:
 ///
-/// - The message is *spilled*: its body is only in the log. Replicas never read the disk to apply an entry, so the
-///   owner reads the body and puts it into the same entry as the change.
+/// - The message is *spilled*, or about to be: its body is only in the log. Replicas never read the disk to apply an
+///   entry, so the owner reads the body and puts it into the same entry as the change.
 /// - The message is not yet *folded*, that is, kept with all its earlier changes applied. This happens, for example, in
 ///   a room that has only just become editable. The owner first *replays* the room's history to fold the message.
 final class CommandIntake {

@@ -117,7 +117,7 @@ extension ClusterConfiguration.Cluster {
             mayBeEmpty: true,
             """
             ID of the cluster, as shown by `vencejo status`. Set it once the cluster is in use: a node then refuses to \
-            start if its data directory is empty or belongs to another cluster. Without it, nodes with a wrong \
+            found a new cluster, or to start with another cluster's data directory. Without it, nodes with a wrong \
             `data_dir` or a missing disk can form a new, empty cluster. Empty: not checked.
             """
         ),

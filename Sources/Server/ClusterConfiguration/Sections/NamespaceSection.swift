@@ -368,7 +368,7 @@ extension ClusterConfiguration.Namespace {
             "max_attempts",
             \.maxAttempts,
             1...1000,
-            "Deliveries after which a message goes to `dead_letter_room` and the consumer moves on."
+            "Failed deliveries after which a message goes to `dead_letter_room` and the consumer moves on."
         ),
         .boolean(
             "count_disconnects",

@@ -177,8 +177,8 @@ extension ClusterConfiguration.PusherApp {
             "trusted_roles",
             \.trustedRoles,
             """
-            In shared rooms, clients of other protocols with one of these roles name events as backends do, without \
-            the prefix `client-`.
+            If a client of another protocol publishes to a shared room, the node adds the prefix `client-` to the name \
+            of its event. It does not for clients with one of these roles.
             """
         ),
         .boolean(

@@ -5,8 +5,8 @@ import Rooms
 
 /// Searches all partitions for a user's messages, or for the copies of erased messages, and erases what it finds.
 ///
-/// A *copy* is a dead letter, the record of an outbox row that failed or was skipped, or a Pusher client event that is
-/// queued for a webhook. In the code, *letter* stands for any kind of copy.
+/// A *copy* is a dead letter, the record that a PostgreSQL outbox keeps of a row that it has not published, or a Pusher
+/// client event that is queued for a webhook. In the code, *letter* stands for any kind of copy.
 ///
 /// Each partition records its erasures in a *ledger*. After an erasure, the partition's owner *rewrites* the log
 /// without the erased and expired messages (`LogSweep`).

@@ -71,8 +71,11 @@ package struct HealthMetrics {
 
     package static var keys: [Metric<KeyMemory>] {
         [
-            Metric("keys_memory_usage_ratio", .gauge, "Share of maxmemory or of the node's memory. At 1, writes fail.")
-            {
+            Metric(
+                "keys_memory_usage_ratio",
+                .gauge,
+                "Share of maxmemory or of the node's memory. At 1, writes evict keys or fail."
+            ) {
                 $0.usage
             }
         ]

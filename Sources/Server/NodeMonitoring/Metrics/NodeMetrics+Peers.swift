@@ -43,7 +43,7 @@ extension NodeMetrics {
             },
             .counter(
                 "resp_commands_failed_total",
-                "Those answered with an error, except routine ones such as NOSCRIPT.",
+                "Redis commands answered with an error, except routine ones such as NOSCRIPT.",
                 sum: \.failedCommands
             ),
             .counter("resp_commands_slow_total", "Commands on keys that took over 100 ms.", sum: \.slowCommands),

@@ -282,8 +282,14 @@ package enum NodeMetrics {
     /// Each figure as a total, and for each webhook.
     private static var webhooks: [Metric<[GatewayMetrics]>] {
         let figures: [(String, PrometheusText.Kind, String, (ForwarderMetrics) -> UInt64)] = [
-            ("events_total", .counter, "Messages delivered to webhooks, or to `lifecycle.stream`", \.delivered),
-            ("failures_total", .counter, "Failed deliveries to webhooks, or to `lifecycle.stream`", \.failures),
+            (
+                "events_total", .counter, "Messages delivered to webhooks or to the Redis stream of lifecycle events",
+                \.delivered
+            ),
+            (
+                "failures_total", .counter, "Failed deliveries to webhooks or to the Redis stream of lifecycle events",
+                \.failures
+            ),
             ("dead_letters_total", .counter, "Messages that a webhook has given up on", \.deadLetters),
             ("missed_total", .counter, "Webhook messages deleted before they were sent", \.missed),
             ("backlog_bytes", .gauge, "Size of the undelivered webhook messages", { UInt64($0.backlogBytes) }),
@@ -528,7 +534,7 @@ package enum NodeMetrics {
             ),
             .counter(
                 "keys_slow_commands_total",
-                "Entries and reads of keys that were expected to take long, and ran on another thread.",
+                "Reads and batches of writes that were expected to take long, and ran on another thread.",
                 sum: \.counters.slowCommands
             ),
             .counter(

@@ -1,7 +1,7 @@
 import Primitives
 
 /// What stays in memory of a group of *spilled* messages, whose bodies are only in the log: about ten bytes of metadata
-/// for each.
+/// for each. A block may also list messages that are erased, or too large to spill.
 ///
 /// The messages belong to one room, and their bodies are in one log entry. They are neighbours in the order of their
 /// *versions*. A version is the offset of a message's latest change, or its own offset if it is unchanged.

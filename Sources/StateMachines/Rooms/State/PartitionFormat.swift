@@ -6,7 +6,7 @@ package enum PartitionFormat {
     /// From this format on, rooms can be deleted, and a `LogSweep` can move retained messages to the end of the log.
     package static let deletion: UInt8 = 3
     /// From this format on, a cursor's name includes its user (`ConsumerName`), so two users who choose the same name
-    /// have separate positions. Shared cursors have no user.
+    /// have separate positions. A cursor that its clients declare as `shared` has no user in its name.
     static let user: UInt8 = 4
     /// From this format on, a room remembers in which epoch each message was published (`EpochLineage`), so that
     /// message ids stay the same in a new epoch. Also, commands name their user (`Author`), and cursors record their

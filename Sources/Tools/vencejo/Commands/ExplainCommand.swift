@@ -11,7 +11,8 @@ struct ExplainCommand: AsyncParsableCommand {
         abstract: "Show which rule allows or denies a client's request in a room; exit with 1 if it is denied.",
         discussion: """
             Needs the nodes' configuration and environment, but no running cluster. Without options, the client has \
-            no token. Example: vencejo explain publish acme:chat --user ann --role acme
+            no token. `share-cursor` checks whether the client may use a named cursor together with other users. \
+            Example: vencejo explain publish acme:chat --user ann --role acme
             """
     )
 
