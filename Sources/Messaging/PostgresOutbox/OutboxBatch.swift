@@ -100,7 +100,7 @@ final class OutboxBatch {
         "was updated or replaced \(rewriteLimit) times before it could be deleted. It is published once, and further "
         + "copies of it are deleted without a record. Stop updating the rows of the outbox"
     private static let migrationReason =
-        "taken for an earlier row with the same id and payload, which a migration or an UPDATE has rewritten. "
+        "taken for an earlier row with the same id and payload, as happens after a migration or an UPDATE. "
         + "Insert this row again only if it is a new one that has reused the id"
 
     let rows: [Row]

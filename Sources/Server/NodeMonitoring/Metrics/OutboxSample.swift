@@ -33,7 +33,7 @@ package struct OutboxSample: Sendable {
             metric("rows_total", .counter, "Rows that this node has published.") { $0.rows },
             metric("failed_rows_total", .counter, "Rows that can never be published.") { $0.failedRows },
             metric("errors_total", .counter, "Attempts to read or publish that must be repeated.") { $0.errors },
-            metric("lag_seconds", .gauge, "Age of the oldest waiting row. Grows if reads fail, or no node reads.") {
+            metric("lag_seconds", .gauge, "Age of the oldest unpublished row. Grows too if the table is not read.") {
                 $0.lag.seconds
             },
             metric("shared", .gauge, "1 while something outside this cluster reads the table too.") { figures -> Int in
