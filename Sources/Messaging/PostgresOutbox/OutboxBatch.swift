@@ -26,8 +26,6 @@ final class OutboxBatch {
 
         /// See `OutboxCreation.ticket`.
         let ticket: UInt64
-        /// How often the row has been found rewritten since its first step was sent.
-        private var rewrites = 0
         /// Empty until the row is decoded, and if it cannot be.
         fileprivate var steps: [Step] = []
         fileprivate var openSteps = 0
@@ -56,10 +54,6 @@ final class OutboxBatch {
 
         init(ticket: UInt64) { self.ticket = ticket }
 
-        /// A row that is rewritten before every deletion would stay in the table and be reported for ever. It therefore
-        /// fails, and is then deleted whatever its version.
-        var isRewrittenTooOften: Bool { rewrites >= OutboxBatch.rewriteLimit }
-
         fileprivate var isUnreportedFailure: Bool { failure != nil && report == .open }
 
         /// Reopens the steps that have receipts, so that they are sent again. Those without would take effect twice.
@@ -76,12 +70,8 @@ final class OutboxBatch {
         func noteRewrite() {
             // If no step has been sent, the row is published in full, whether it is the earlier one or not.
             guard digest != nil else { return }
-            rewrites += 1
             isUnreportedCopy = true
             isDone = false
-            guard isRewrittenTooOften, failure == nil else { return }
-            failure = OutboxBatch.rewriteReason
-            isCounted = false
         }
 
         /// Returns true once, although a row that stays in the table can be done in several batches.
@@ -95,10 +85,6 @@ final class OutboxBatch {
     private static let window = InFlight.Amount(commands: 1024, bytes: 1 << 20)
     /// How much of a row's payload its report quotes.
     private static let excerptBytes = 16 << 10
-    private static let rewriteLimit = 8
-    private static let rewriteReason =
-        "was updated or replaced \(rewriteLimit) times before it could be deleted. It is published once, and further "
-        + "copies of it are deleted without a record. Stop updating the rows of the outbox"
     private static let migrationReason =
         "taken for an earlier row with the same id and payload, as happens after a migration or an UPDATE. "
         + "Insert this row again only if it is a new one that has reused the id"

@@ -254,8 +254,7 @@ package final class OutboxReader {
         guard let run else { return }
         for (row, progress) in batch.rows where progress.isDone {
             run.schedule.noteFinishedRow()
-            let key = progress.isRewrittenTooOften ? row.key.withoutVersion : row.key
-            run.deletions.add(key, waitsForStandby: settings.waitsForStandby)
+            run.deletions.add(row.key, waitsForStandby: settings.waitsForStandby)
             guard progress.count() else { continue }
             if let reason = progress.failure {
                 counts.failedRows += 1

@@ -7,19 +7,12 @@ package struct OutboxRowKey: Hashable, Sendable {
     package var digest: [UInt8]
     /// False if the database cannot give the row in UTF-8. The digest then lacks the method and the payload.
     package var isReadable = true
-    /// The row's `OutboxCreation.version`. It keeps a deletion from removing a new row that has the same digest. A key
-    /// without a version names a row by its digest alone.
-    package var version: UInt64?
+    /// The row's `OutboxCreation.version`. It keeps a deletion from removing a new row that has the same digest.
+    package var version: UInt64 = 0
 
     package init(id: Int64, digest: [UInt8]) {
         self.id = id
         self.digest = digest
-    }
-
-    package var withoutVersion: OutboxRowKey {
-        var key = self
-        key.version = nil
-        return key
     }
 }
 
@@ -74,6 +67,8 @@ package struct OutboxPage: Sendable {
     package var columns: OutboxColumns?
     /// The rows that were to be deleted and are still there, usually because of a lock. They are not among `rows`.
     package var undeleted: Set<Int64> = []
+    /// The new versions of the `undeleted` rows that the deletion itself has rewritten, through a rule or a trigger.
+    package var newVersions: [Int64: UInt64] = [:]
     /// The IDs of `OutboxRequest.deleting` that are still in use: by `undeleted` rows, rewritten ones or new ones.
     package var remainingIDs: Set<Int64> = []
     /// Some of the rows that were to be deleted were not found.

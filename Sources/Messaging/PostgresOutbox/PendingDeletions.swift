@@ -54,7 +54,10 @@ struct PendingDeletions {
         assert(ready.starts(with: keys), "during a read, rows only join the end of the queue")
         ready.removeFirst(keys.count)
         guard !page.undeleted.isEmpty else { return }
-        undeleted += keys.filter { page.undeleted.contains($0.id) }
+        for var key in keys where page.undeleted.contains(key.id) {
+            key.version = page.newVersions[key.id] ?? key.version
+            undeleted.append(key)
+        }
         nextRetry = now + PendingDeletions.retryPause
     }
 }

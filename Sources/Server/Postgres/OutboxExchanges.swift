@@ -59,8 +59,8 @@ package struct OutboxExchanges {
         }
     }
 
-    /// Runs the statements of `OutboxSQL.exchange`, and tells their results apart by the number of columns. Two columns
-    /// are an ID that the deletion has left in use. Seven are the `facts` about the server and the table
+    /// Runs the statements of `OutboxSQL.exchange`, and tells their results apart by the number of columns. Three
+    /// columns describe an ID that the deletion has left in use. Seven are the `facts` about the server and the table
     /// (`OutboxSQL.facts`). The rest is the page: first a head with the table's lowest id, and then the rows.
     private mutating func read(_ request: OutboxRequest, _ options: OutboxSQL.Options, _ connection: PostgresConnection)
         throws(OutboxFailure) -> OutboxPage
@@ -70,10 +70,11 @@ package struct OutboxExchanges {
         let deleted = try connection.run(sql.exchange(request, options)) { values in
             func text(_ column: Int) -> String { String(cString: values[column]) }
             switch values.count {
-            case 2:
+            case 3:
                 guard let id = Int64(text(0)) else { return }
                 page.remainingIDs.insert(id)
-                if text(1) == "t" { page.undeleted.insert(id) }
+                page.newVersions[id] = UInt64(text(2))
+                if text(1) == "t" || !text(2).isEmpty { page.undeleted.insert(id) }
             case 7: facts = values.indices.map(text)
             case _ where !exchange(&hasHead, with: true): page.lowestID = Int64(text(0))
             default: page.rows.append(OutboxExchanges.row(values, connection))
@@ -85,8 +86,10 @@ package struct OutboxExchanges {
         guard facts.first == "f" else {
             throw OutboxFailure(reason: "the server is in recovery; connect to the primary")
         }
+        let undeleted = page.undeleted
+        page.rows.removeAll { undeleted.contains($0.key.id) }
         let wanted = Set(request.deleting)
-        if let kept = page.rows.first(where: { wanted.contains($0.key) || wanted.contains($0.key.withoutVersion) }) {
+        if let kept = page.rows.first(where: { wanted.contains($0.key) }) {
             let reason = "DELETE has left row \(kept.key.id) in the table; check its rules and triggers"
             throw OutboxFailure(reason: reason, mayBeCausedByOneRow: true)
         }

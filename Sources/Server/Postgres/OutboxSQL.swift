@@ -127,6 +127,14 @@ package struct OutboxSQL: Sendable {
             """
     }
 
+    /// The row's `xmin` if the current transaction or one of its savepoints has written the row, and otherwise empty.
+    /// A row that is visible although its transaction is in progress can only be this transaction's own.
+    private static let ownVersion = """
+        CASE WHEN age(xmin) > 0 THEN ''
+            WHEN pg_xact_status((pg_current_xact_id()::text::bigint - age(xmin))::text::xid8) = 'in progress'
+            THEN xmin::text ELSE '' END
+        """
+
     /// Results are in the log, so this must never change.
     static func hash(_ text: String) -> UInt64 { text.utf8.reduce(1) { SplitMix64.mix($0 ^ UInt64($1)) } >> 24 }
 
@@ -160,20 +168,21 @@ package struct OutboxSQL: Sendable {
     /// The condition for exactly these rows.
     private func matching(_ keys: [OutboxRowKey], _ options: Options) -> String {
         let names: [String] = keys.map { key in
-            key.digest.map { OutboxSQL.hexadecimal[Int($0)] }.joined() + (key.version.map { String($0) } ?? "")
+            key.digest.map { OutboxSQL.hexadecimal[Int($0)] }.joined() + String(key.version)
         }
         func isAmong(_ keys: [OutboxRowKey]) -> String { "id = ANY (\(OutboxSQL.array(keys.map(\.id))))" }
         return """
             \(isAmong(keys))
             AND encode(CASE WHEN \(isAmong(keys.filter { !$0.isReadable })) THEN \(OutboxSQL.digestOfUnreadable)
                     ELSE \(OutboxSQL.digest()) END, 'hex')
-                || CASE WHEN \(isAmong(keys.filter { $0.version == nil })) THEN '' ELSE \(version(options)) END
+                || \(version(options))
                 = ANY ('{\(names.joined(separator: ","))}')
             """
     }
 
     /// Deletes in one transaction, and reads in the next. There are three results:
     /// 1. The IDs to delete that are still in use. If rows are isolated, each says whether its row is still the same.
+    ///    Each also has its `ownVersion`.
     /// 2. The `page`.
     /// 3. The `facts`.
     func exchange(_ request: OutboxRequest, _ options: Options) -> String {
@@ -189,7 +198,8 @@ package struct OutboxSQL: Sendable {
             )
             statements.append(
                 """
-                SELECT id, \(options.isolatesRows ? condition : "false") FROM \(table)
+                SELECT id, \(options.isolatesRows ? condition : "false"),
+                    \(options.readsSystemColumns ? OutboxSQL.ownVersion : "''") FROM \(table)
                 WHERE id = ANY (\(OutboxSQL.array(request.deleting.map(\.id)))); COMMIT;
                 """
             )

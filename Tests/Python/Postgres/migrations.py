@@ -314,10 +314,11 @@ def updating_trigger(shop: Shop) -> None:
         CREATE TRIGGER keep BEFORE DELETE ON vencejo_outbox FOR EACH ROW EXECUTE FUNCTION keep()"""
     )
     shop.commit("orders", 1)
-    until(lambda: "check its rules and triggers" in shop.log(), "the error")
+    until(lambda: "a rule or a trigger keeps it" in shop.log(), "the error")
+    until(lambda: shop.sql("SELECT FROM vencejo_outbox WHERE partition > 2"), "further deletions")
     shop.sql("DROP FUNCTION keep CASCADE")
     shop.await_empty()
-    same((messages(shop, "orders"), len(messages(shop, MIGRATED)), len(messages(shop, FAILED))), ([1], 7, 1))
+    same((messages(shop, "orders"), len(messages(shop, MIGRATED)), len(messages(shop, FAILED))), ([1], 0, 0))
 
 
 def restarted_identity_in_partitions(shop: Shop) -> None:

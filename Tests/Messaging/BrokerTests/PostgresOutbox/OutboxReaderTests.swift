@@ -92,7 +92,7 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
     /// Gives the first row a new version, as an UPDATE or a second INSERT does.
     func rewriteFirstRow() {
         table[0].creation?.version += 1
-        table[0].key.version = table[0].creation?.version
+        table[0].key.version += 1
     }
 
     func open(_ receive: @escaping (_ command: UInt64, OutboxAnswer) -> Void) -> SessionID? {
@@ -121,9 +121,7 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         exchanges.append { [self] in
             if failsReads { return done(.failure(OutboxFailure(reason: "away"))) }
             if isDown, !request.deleting.isEmpty { return done(.failure(OutboxFailure(reason: "down"))) }
-            func isNamed(_ row: OutboxRow) -> Bool {
-                request.deleting.contains(row.key) || request.deleting.contains(row.key.withoutVersion)
-            }
+            func isNamed(_ row: OutboxRow) -> Bool { request.deleting.contains(row.key) }
             table.removeAll { isNamed($0) && !locked.contains($0.key.id) }
             let undeleted = Set(table.filter(isNamed).map(\.key.id))
             let rows = table.filter { !request.skipping.contains($0.key.id) && !undeleted.contains($0.key.id) }
@@ -498,7 +496,6 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         let scene = try OutboxScene([method])
         var row = scene.table.removeFirst()
         row.creation = OutboxCreation(microseconds: 1, columns: .init(table: 1, types: 1, revision: 1))
-        row.key.version = 0
         var reader = scene.makeReader(seed: 1)
         scene.run(reader, milliseconds: 1000)
         scene.table = [row]
@@ -518,17 +515,21 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         #expect(try scene.messages(in: "migrated").count == 2)
     }
 
-    @Test func `a row that is rewritten before every deletion fails, and is deleted all the same`() throws {
+    @Test func `a row is never deleted in a version that the reader has not read`() throws {
         let scene = try OutboxScene(["a"])
         scene.table[0].creation = OutboxCreation(microseconds: 1, columns: .init(table: 1, types: 1, revision: 1))
         let reader = scene.makeReader(seed: 1)
-        for _ in 0..<300 where !scene.table.isEmpty {
+        for _ in 0..<300 {
             scene.rewriteFirstRow()
             scene.run(reader, milliseconds: 10)
+            try #require(scene.table.count == 1)
         }
+        scene.run(reader, milliseconds: 1000)
         #expect(scene.table.isEmpty)
-        expectSame([reader.figures.failedRows, UInt64(scene.cluster.texts(in: "failed").count)], [1, 1])
-        #expect(try scene.messages(in: "a") == ["1"])
+        #expect(reader.figures.failedRows == 0)
+        // The many records have pushed the message out of memory, so count it by its offset.
+        let broker = scene.cluster.broker(1)
+        #expect(broker.partitionState(broker.partition(of: RoomName("a")))?.head(of: RoomName("a")).next == 2)
     }
 
     @Test("each new reader starts with a small page, and deletes its rows before it reads a larger one")

@@ -72,8 +72,6 @@ final class OutboxWriter: Client {
     private var ambiguousRows = 0
     /// How often a row has been rewritten.
     private var migratedRows = 0
-    /// The same, by payload. A row that is rewritten too often fails.
-    private var rewrites: [[UInt8]: Int] = [:]
 
     override var isIdle: Bool { openTransactions == 0 }
     override var state: String { table.first.map { "the outbox has \(table.count) rows, from \($0.key.id) on" } ?? "" }
@@ -164,8 +162,6 @@ final class OutboxWriter: Client {
         migratedRows += table.count
         lastVersion += 1
         for row in table.indices {
-            rewrites[table[row].payload, default: 0] += 1
-            if rewrites[table[row].payload] ?? 0 >= 8 { ambiguousRows += 1 }
             table[row].key.version = lastVersion
             table[row].creation?.version = lastVersion
             table[row].creation?.columns = columns
@@ -235,12 +231,9 @@ final class OutboxWriter: Client {
         simulation.after(delay()) { [unowned self] in
             guard simulation.now >= downUntil else { return reply(.failure(OutboxFailure(reason: "an outage"))) }
             let locked: Int64? = lock.flatMap { simulation.now < $0.until ? $0.id : nil }
-            func isNamed(_ row: OutboxRow) -> Bool {
-                request.deleting.contains(row.key) || request.deleting.contains(row.key.withoutVersion)
-            }
-            table.removeAll { isNamed($0) && $0.key.id != locked }
+            table.removeAll { request.deleting.contains($0.key) && $0.key.id != locked }
             if !isStopped, random.chance(1, in: 12) { return reply(.failure(OutboxFailure(reason: "a lost reply"))) }
-            let undeleted = Set(table.filter(isNamed).map(\.key.id))
+            let undeleted = Set(table.filter { request.deleting.contains($0.key) }.map(\.key.id))
             let rows = table.filter { !request.skipping.contains($0.key.id) && !undeleted.contains($0.key.id) }
             var page = OutboxPage(rows: Array(rows.prefix(request.limit)), lowestID: table.first?.key.id)
             page.undeleted = undeleted
