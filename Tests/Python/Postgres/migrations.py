@@ -146,6 +146,20 @@ def shifted_whole_seconds(shop: Shop) -> None:
     same((messages(shop, "orders"), len(messages(shop, FAILED))), ([1], 1))
 
 
+def change_while_stopped(shop: Shop, number: int, insert: str, statements: list[str]) -> None:
+    """Has `insert` publish the message `number`, and runs the statements before the next reader can delete its row."""
+    allow_deletes = shop.refuse_deletes()
+    shop.sql(insert)
+    shop.await_messages("orders", list(range(number + 1)))
+    shop.kill()
+    for statement in statements:
+        shop.sql(statement)
+    allow_deletes()
+    shop.sql("DROP FUNCTION refuse")
+    shop.start()
+    shop.await_empty()
+
+
 def rewritten_sequence(shop: Shop) -> None:
     """Commands that give the sequence a new file, as a restart does, repeat no row whose time is in whole seconds."""
     insert = """INSERT INTO vencejo_outbox VALUES (DEFAULT, 'publish', '{"channel":"orders","data":%d}', 0, '%s')"""
@@ -156,16 +170,8 @@ def rewritten_sequence(shop: Shop) -> None:
     histories.append([shift, f"CLUSTER vencejo_outbox USING vencejo_outbox_pkey; {sequence}"])
     shop.open()
     for number, statements in enumerate(histories):
-        allow_deletes = shop.refuse_deletes()
-        shop.sql(f"TRUNCATE vencejo_outbox RESTART IDENTITY; {insert % (number, '2026-01-01 10:00')}")
-        shop.await_messages("orders", list(range(number + 1)))
-        shop.kill()
-        for statement in statements:
-            shop.sql(statement)
-        allow_deletes()
-        shop.sql("DROP FUNCTION refuse")
-        shop.start()
-        shop.await_empty()
+        row = f"TRUNCATE vencejo_outbox RESTART IDENTITY; {insert % (number, '2026-01-01 10:00')}"
+        change_while_stopped(shop, number, row, statements)
     same(messages(shop, "orders"), list(range(len(histories))))
     same(len(messages(shop, FAILED)), len(histories))
 
@@ -210,16 +216,7 @@ def copied_rows(shop: Shop) -> None:
     histories += [(PRECISE, [shift, copy]), (PRECISE, [copy])]
     shop.open()
     for number, (created_at, statements) in enumerate(histories):
-        allow_deletes = shop.refuse_deletes()
-        shop.sql(insert % (number, created_at))
-        shop.await_messages("orders", list(range(number + 1)))
-        shop.kill()
-        for statement in statements:
-            shop.sql(statement)
-        allow_deletes()
-        shop.sql("DROP FUNCTION refuse")
-        shop.start()
-        shop.await_empty()
+        change_while_stopped(shop, number, insert % (number, created_at), statements)
     same(messages(shop, "orders"), list(range(len(histories))))
     same([len(messages(shop, room)) for room in (FAILED, MIGRATED)], [3, 1])
 
