@@ -192,7 +192,8 @@ package struct OutboxSQL: Sendable {
         var skipping = request.skipping
         if !request.deleting.isEmpty {
             let condition = matching(request.deleting, options)
-            statements.append("\(OutboxSQL.begin) SET LOCAL synchronous_commit = on;")
+            // Deferred triggers must run before the next SELECT, which would otherwise miss a row that they put back.
+            statements.append("\(OutboxSQL.begin) SET LOCAL synchronous_commit = on; SET CONSTRAINTS ALL IMMEDIATE;")
             statements.append(
                 options.isolatesRows ? deleteUnlocked(where: condition) : "DELETE FROM \(table) WHERE \(condition);"
             )

@@ -318,6 +318,24 @@ def updating_trigger(shop: Shop) -> None:
     same((messages(shop, "orders"), len(messages(shop, MIGRATED)), len(messages(shop, FAILED))), ([1], 0, 0))
 
 
+def deferred_trigger(shop: Shop) -> None:
+    """The row is put back only when its deletion commits."""
+    shop.open()
+    shop.sql(
+        """CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$ BEGIN
+            INSERT INTO vencejo_outbox SELECT OLD.*;
+            RETURN NULL;
+        END $$;
+        CREATE CONSTRAINT TRIGGER keep AFTER DELETE ON vencejo_outbox DEFERRABLE INITIALLY DEFERRED
+            FOR EACH ROW EXECUTE FUNCTION keep()"""
+    )
+    shop.commit("orders", 1)
+    until(lambda: "a rule or a trigger keeps it" in shop.log(), "the error")
+    shop.sql("DROP FUNCTION keep CASCADE")
+    shop.await_empty()
+    same(messages(shop, "orders"), [1])
+
+
 def restarted_identity_in_partitions(shop: Shop) -> None:
     shop.sql(
         """CREATE TABLE vencejo_outbox (id bigserial PRIMARY KEY, method text, payload jsonb, created_at timestamptz)
@@ -448,6 +466,7 @@ DRILLS = [
     identical_rows,
     identical_rows_behind_a_view,
     updating_trigger,
+    deferred_trigger,
     restarted_identity_in_partitions,
     advised_migration,
     failed_rows_in_a_migration,

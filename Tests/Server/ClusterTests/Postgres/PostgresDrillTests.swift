@@ -46,7 +46,8 @@ extension RealProcesses {
                 "restarted_identity_within_a_second",
                 "identical_rows",
                 "identical_rows_behind_a_view",
-                "updating_trigger"
+                "updating_trigger",
+                "deferred_trigger"
             )
         }
 
