@@ -20,6 +20,9 @@ import Testing
     @Test("replacing files needs no more descriptors than there are files")
     func replacing() async {
         await #expect(processExitsWith: .success) {
+            // Dispatch opens its descriptors in the background, and could take the few that this test leaves free. A
+            // timer cannot fire before it has them all.
+            try await Task.sleep(for: .milliseconds(10))
             let (disk, directory) = (PosixDisk(), try TemporaryDirectory())
             let names = ["a", "b", "c"]
             let files = names.map { WholeFile(path: "\(directory.path)/\($0)", directory: directory.path, bytes: [1]) }
