@@ -38,6 +38,7 @@ extension SimulatedCluster {
 
     func asChanged(_ entries: [Entry], of group: GroupID, at node: SimulatedNode) -> [Entry] {
         guard let changedLog, changedLog.group == group, changedLog.node == node.id else { return entries }
+        if entries.contains(where: { $0.index <= changedLog.upTo }) { changedDigest = (node.id, group) }
         return entries.map { entry in
             var entry = entry
             // Owners that read their log do not look at the term, and can go on until the difference is found.
@@ -46,9 +47,9 @@ extension SimulatedCluster {
         }
     }
 
-    func noteDigest(of group: GroupID, from node: SimulatedNode) {
+    /// A digest begins with the state, and then reads the log.
+    func beginDigest(of group: GroupID, at node: SimulatedNode) {
         if changedDigest?.group == group, changedDigest?.node == node.id { changedDigest = nil }
-        if changedLog?.group == group, changedLog?.node == node.id { changedDigest = (node.id, group) }
     }
 
     /// The node whose replica a comparison may find to differ.

@@ -11,7 +11,6 @@ import Rooms
 extension SimulatedCluster {
     func send(_ message: PeerMessage, from node: SimulatedNode, to id: NodeID) {
         if case .raft(let group, let raft) = message { oracle.observe(raft, of: group, from: node) }
-        if case .digest(let digest) = message { noteDigest(of: digest.group, from: node) }
         let to = Int(id.rawValue) - 1
         let pair = network.pairs[network.pair(node.index, to)]
         guard pair.isConnected, network.believesUp[network.link(node.index, to)] else { return }

@@ -219,6 +219,7 @@ extension SimulatedCluster {
         case .encodeState(let group, let index, let state):
             broker.onStateEncoded(group: group, index: index, state.encoded())
         case .digestState(let group, let index, let state):
+            beginDigest(of: group, at: node)
             broker.onStateDigested(group: group, index: index, state.digest)
         case .decodeState(let group, let index, let decode):
             broker.onStateDecoded(group: group, index: index, decode())

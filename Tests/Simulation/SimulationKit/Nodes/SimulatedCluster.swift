@@ -29,7 +29,7 @@ final class SimulatedCluster {
     var nextHealer = 0
     /// The replica whose log on disk was altered (see `changeLog`).
     var changedLog: (node: NodeID, group: GroupID, upTo: LogIndex)?
-    /// Set while a replica's latest digest is of the changed log. The verdict may come after that log was replaced.
+    /// Set while a replica's latest digest has read changed entries. They may be gone by the time of the verdict.
     var changedDigest: (node: NodeID, group: GroupID)?
     /// The partitions of which a node has said that acknowledged entries may be missing.
     var reportedLosses: Set<PartitionID> = []
