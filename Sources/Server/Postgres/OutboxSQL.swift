@@ -138,10 +138,14 @@ package struct OutboxSQL: Sendable {
     /// Results are in the log, so this must never change.
     static func hash(_ text: String) -> UInt64 { text.utf8.reduce(1) { SplitMix64.mix($0 ^ UInt64($1)) } >> 24 }
 
+    /// This is below PostgreSQL's default `deadlock_timeout` of one second. In a deadlock, the reader gives up before
+    /// PostgreSQL can abort the other transaction, which may be a migration.
+    private static let limitLockWait = "SET LOCAL lock_timeout = '500ms';"
+
     /// A queue's statistics are always stale, so the planner is left no choice but the primary key. Row-level
     /// security gives an error instead of hiding rows.
     private static let begin = """
-        BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = '10s'; SET LOCAL lock_timeout = '2s';
+        BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = '10s'; \(limitLockWait)
         SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off; SET LOCAL enable_sort = off;
         SET LOCAL enable_indexscan = on; SET LOCAL jit = off; SET LOCAL row_security = off;
         """
@@ -236,7 +240,7 @@ package struct OutboxSQL: Sendable {
                 END LOOP;
             END
             """
-        return "SET LOCAL lock_timeout = '1ms'; DO \(quoted(body)); SET LOCAL lock_timeout = '2s';"
+        return "SET LOCAL lock_timeout = '1ms'; DO \(quoted(body)); \(OutboxSQL.limitLockWait)"
     }
 
     /// Converts the rows of the next page one by one, and leaves the IDs of those that fail in two settings, which last

@@ -434,6 +434,30 @@ def renamed_columns(shop: Shop) -> None:
     same([messages(shop, "a"), messages(shop, FAILED)], [[0, 1, 2], []])
 
 
+def migration_with_an_archive(shop: Shop) -> None:
+    """The reader's DELETE and a migration lock two tables in opposite order, and the migration waits first."""
+    shop.open()
+    shop.sql("""
+        CREATE TABLE archive (LIKE vencejo_outbox);
+        CREATE FUNCTION archive() RETURNS trigger SECURITY DEFINER LANGUAGE plpgsql AS $$ BEGIN
+            FOR attempt IN 1..200 LOOP
+                EXIT WHEN EXISTS (SELECT FROM pg_locks WHERE NOT granted);
+                PERFORM pg_sleep(0.01);
+            END LOOP;
+            INSERT INTO archive SELECT OLD.*;
+            RETURN OLD;
+        END $$;
+        CREATE TRIGGER archive BEFORE DELETE ON vencejo_outbox FOR EACH ROW EXECUTE FUNCTION archive()
+    """)
+    with shop.database.connect() as migration, migration.transaction():
+        migration.execute("ALTER TABLE archive ALTER payload TYPE json")
+        shop.commit("orders", 1)
+        until(lambda: shop.sql("SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep'"), "the trigger")
+        migration.execute("ALTER TABLE vencejo_outbox ALTER payload TYPE json")
+    shop.await_empty()
+    same((messages(shop, "orders"), shop.sql("SELECT count(*) FROM archive")), ([1], [(1,)]))
+
+
 def migrations_under_traffic(shop: Shop) -> None:
     shop.open(size=3)
     with Writers(shop.database, writers=8, pause=0.02) as writers:
@@ -473,5 +497,6 @@ DRILLS = [
     view,
     restarted_identity_behind_a_view,
     renamed_columns,
+    migration_with_an_archive,
     migrations_under_traffic,
 ]

@@ -51,6 +51,10 @@ extension RealProcesses {
             )
         }
 
+        @Test func `the reader gives way to a migration that would deadlock with it`() async throws {
+            try await run("migration_with_an_archive")
+        }
+
         @Test func `erasure reaches the records of failed rows`() async throws {
             try await run("erased_failed_rows", "failed_row_in_a_new_cluster", "erased_invalid_edit")
         }
