@@ -18,6 +18,7 @@ struct RevocationRequest {
         guard let period, .seconds(1)...(.seconds(3660 * 86_400)) ~= period else {
             return .invalid("for how long? from 1s to 3660d: the longest time that a token or certificate is valid")
         }
-        return await body(RevocationRequest(user: Array(user.utf8), period: parameters["undo"] == nil ? period : nil))
+        let revokes = ["false", "0", "no", "off"].contains(parameters["undo", default: "false"].lowercased())
+        return await body(RevocationRequest(user: Array(user.utf8), period: revokes ? period : nil))
     }
 }
