@@ -36,6 +36,9 @@ package struct BrokerStatus: Sendable {
         /// The committed entries that each other replica has not confirmed. Empty unless this node leads.
         package var lags: [(node: NodeID, entries: UInt64)] = []
         package var commitLatency = Interval.zero
+
+        /// The owner, unless it is silent. An owner that loses its quorum steps down without telling the other nodes.
+        package var activeOwner: NodeID? { isOwnerSilent ? nil : owner }
     }
 
     /// The bytes that this shard's replicas of rooms keep in memory.

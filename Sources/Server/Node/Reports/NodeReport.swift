@@ -108,7 +108,7 @@ struct NodeReport: NodeReporting {
 
     /// The partitions that no reachable node currently claims to own.
     func ownerless() async -> [PartitionID] {
-        await collect().flatMap(\.broker.partitions).filter { $0.owner == nil || $0.isOwnerSilent }.map(\.id).sorted()
+        await collect().flatMap(\.broker.partitions).filter { $0.activeOwner == nil }.map(\.id).sorted()
     }
 
     /// Runs a `DeliveryProbe`, and returns its problem.
@@ -152,7 +152,7 @@ struct NodeReport: NodeReporting {
 
     private static func ownerless(_ shards: [BrokerStatus]) -> String? {
         let partitions = shards.flatMap(\.partitions)
-        let count = partitions.count { $0.owner == nil }
+        let count = partitions.count { $0.activeOwner == nil }
         return count == 0 ? nil : "\(count) of \(partitions.count) partitions have no reachable owner"
     }
 
@@ -232,14 +232,14 @@ struct NodeReport: NodeReporting {
                     zone: member.zone,
                     admin: adminPort == 0
                         ? nil : hostAndPort(member.host, adminPort),
-                    owned: partitions.count { $0.owner == member.id },
+                    owned: partitions.count { $0.activeOwner == member.id },
                     clockSkewMilliseconds: skews.first { $0.node == member.id }?.milliseconds
                 )
             },
             partitions: partitions.map { partition in
                 var row = StatusReport.Partition(
                     id: Int(partition.id.rawValue),
-                    owner: name(partition.owner),
+                    owner: name(partition.activeOwner),
                     term: partition.term,
                     replicas: partition.replicas.map { name($0) ?? "?" },
                     role: partition.role.map { "\($0)" } ?? "none",

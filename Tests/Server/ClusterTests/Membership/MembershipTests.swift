@@ -295,7 +295,10 @@ extension RealProcesses {
             }
         }
 
-        @Test("no node is forgotten while a partition may need its disk", .timeLimit(.minutes(5)))
+        @Test(
+            "all nodes report a partition without a quorum, and forget no node whose disk it may need",
+            .timeLimit(.minutes(5))
+        )
         func neededDisk() async throws {
             try await ProcessCluster.run(Self.options(5, of: 5)) { cluster in
                 try await Self.form(cluster)
@@ -305,6 +308,11 @@ extension RealProcesses {
                 let away = try #require(table[0]).suffix(2)
                 let indices = cluster.nodes.indices.filter { away.contains(cluster.nodes[$0].id) }
                 for index in indices { await cluster.kill(index) }
+                for index in cluster.nodes.indices where !indices.contains(index) {
+                    #expect(
+                        try await eventually(within: 60) { try await cluster.status(index).partitions[0].owner == nil }
+                    )
+                }
                 for name in away {
                     let forget = ["forget", name, "--config", cluster.configurationPath]
                     let isRefused = try await eventually(within: 60) {
