@@ -15,6 +15,7 @@ import traceback
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import redis_incidents  # noqa: F401 (adds to DRILLS)
 from incidents import DRILLS, ORIGIN, OUTBOX, WEBHOOK
 from lab import Client, Lab, until
 
@@ -28,7 +29,7 @@ EXPLAINED_BY_EVENTS = {
 
 
 def incident(lab, name):
-    drill = DRILLS[name]
+    drill, name = DRILLS[name], name.partition("-")[0]
     drill.provoke(lab)
     start = time.monotonic()
     command = until(lambda: lab.firing(name), "the alert", seconds=420, pause=3)[0]["annotations"]["command"]

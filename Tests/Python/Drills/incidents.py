@@ -1,4 +1,4 @@
-"""How to provoke each condition."""
+"""How to provoke each condition, except those in `redis_incidents.py`."""
 
 import os
 import re
@@ -11,21 +11,24 @@ import threading
 import time
 from collections import namedtuple
 from pathlib import Path
+from urllib.request import urlopen
 
 from lab import BACKEND, Client, Lab, namespace, until
-from provocations import after_steady_minutes, drop, fill_keys, random_names, redis
+from provocations import after_steady_minutes, drop, random_names, redis
 
 Drill = namedtuple("Drill", "provoke cause also needs_prometheus")
 DRILLS = {}
 WEBHOOK = f'[[webhook]]\nname = "billing"\nurl = "{BACKEND}"\nroom = "orders"\n'
 ORIGIN = "https://app.example.org"
-REDIS_MODE = {"cluster.backplane": "redis", "redis.url": "redis://127.0.0.1:6500"}
 DATABASE = "postgresql://postgres@127.0.0.1:5432/postgres"
 OUTBOX = f'[[postgres_outbox]]\nurl = "{DATABASE}"\n'
 
 
 def drill(name, cause, also=(), needs_prometheus=False):
-    """The output of the alert's command must match `cause`. Only the conditions in `also` may accompany it."""
+    """The output of the alert's command must match `cause`. Only the conditions in `also` may accompany it.
+
+    `name` is that of the condition. Further drills of one condition add a suffix, as in `ClientsRefused-hook`.
+    """
     return lambda provoke: DRILLS.setdefault(name, Drill(provoke, cause, set(also), needs_prometheus)).provoke
 
 
@@ -427,6 +430,19 @@ def keep_an_old_origin(lab: Lab) -> None:
     lab.every(0.5, lambda: Client(node=3, Origin=ORIGIN))
 
 
+@drill("ClientsRefused-hook", r"n1 refuses 100 % of new clients: the backend at auth\.connect_url rejects them")
+def reject_everybody_in_the_hook(lab: Lab) -> None:
+    lab.backend(answer=b'{"disconnect":{"code":4501,"reason":"log in first"}}')
+    lab.cluster(1, {"auth.connect_url": BACKEND, "auth.origins": [ORIGIN]})
+    lab.every(0.5, Client)
+
+
+@drill("ClientsRefused-upgrade", "n1 refuses 100 % of new clients: a proxy drops their Upgrade header")
+def drop_the_upgrade_header(lab: Lab) -> None:
+    lab.cluster()
+    lab.every(0.5, lambda: urlopen("http://127.0.0.1:8000/connection/websocket", timeout=30))
+
+
 @drill("HookFailing", "500", also=["ChurnHigh", "ReconnectStorm"])
 def break_the_connect_hook(lab: Lab) -> None:
     lab.backend(status=500)
@@ -571,95 +587,6 @@ def insert_bad_rows(lab: Lab) -> None:
     psql = start_database(lab)
     lab.cluster(tables=OUTBOX)
     lab.every(5, lambda: lab.run(f"{psql} -c \"INSERT INTO vencejo_outbox (method, payload) VALUES ('no', '1')\""))
-
-
-@drill("RedisUnavailable", "refused|closed|reset")
-def kill_redis(lab):
-    server = lab.redis_server()
-    lab.cluster(1, REDIS_MODE)
-    server.kill()
-
-
-@drill("RedisServersDiffer", "n2 responds but is not registered|n1 responds but is not registered")
-def use_two_redis_servers(lab: Lab) -> None:
-    lab.redis_server()
-    lab.redis_server(6501)
-    lab.cluster(2, REDIS_MODE)
-    lab.stop(2, gently=True)
-    lab.start(2, VENCEJO_REDIS_URL="redis://127.0.0.1:6501")
-
-
-@drill("RedisLostRooms", "the stream of lobby was reset")
-def flush_redis(lab: Lab) -> None:
-    lab.redis_server()
-    lab.cluster(1, REDIS_MODE)
-    lab.listeners()
-    lab.every(1, lab.publish)
-    lab.every(30, lambda: lab.run("redis-cli -p 6500 FLUSHALL"))
-
-
-@drill("RedisCommandsFailing", r"unknown command 'JSON\.SET'")
-def use_a_module(lab: Lab) -> None:
-    lab.cluster()
-    connection = redis(lab, "PING")
-    lab.every(0.5, lambda: redis(lab, "JSON.SET cart $ 1", connection=connection))
-
-
-@drill("RedisCommandsSlow", "reasons: eval", also=["RedisCommandsFailing"])
-def run_a_long_script(lab: Lab) -> None:
-    lab.cluster()
-    connection = redis(lab, "PING")
-    lab.every(8, lambda: redis(lab, 'EVAL "while true do end" 0', connection=connection))
-
-
-@drill("RedisCommandsDenied", "no permission for a key.*users: shop")
-def write_without_permission(lab: Lab) -> None:
-    lab.cluster()
-    connection = redis(lab, "ACL SETUSER shop on >secret ~shop:* +@all")
-    redis(lab, "AUTH shop secret", connection=connection)
-    lab.every(0.5, lambda: redis(lab, "SET cart 1", connection=connection))
-
-
-@drill("KeysMemoryHigh", r"use [89]\d % of maxmemory")
-def fill_most_of_the_memory_for_keys(lab: Lab) -> None:
-    fill_keys(lab, 9000)
-
-
-@drill("KeysMemoryFull", "n1 refuses writes to Redis keys with OOM: they have reached maxmemory")
-def fill_the_memory_for_keys(lab: Lab) -> None:
-    fill_keys(lab, 11000)
-
-
-@drill("KeysEvicted", r"maxmemory:1048576\b")
-def overfill_the_cache(lab):
-    lab.cluster(1, {"keys.max_memory": "1MiB", "keys.max_memory_policy": "allkeys-lru"})
-    connection = redis(lab, "PING")
-    lab.every(1, lambda: redis(lab, *(f"SETRANGE {key} 20000 x" for key in random_names(20)), connection=connection))
-
-
-@drill("KeysFlushed", "FLUSHALL.*users: default")
-def flush_all_keys(lab: Lab) -> None:
-    lab.cluster()
-    lab.every(60, lambda: redis(lab, "SET a 1", "FLUSHALL"))
-
-
-@drill("RedisClientsGrowing", "name=leaky")
-def leak_connections(lab):
-    lab.cluster()
-    lab.every(0.5, lambda: redis(lab, "CLIENT SETNAME leaky"))
-
-
-@drill("ChannelsGrowing", "reply:")
-def leak_subscriptions(lab):
-    lab.cluster()
-    connection = redis(lab, "PING")
-    lab.every(1, lambda: redis(lab, *(f"SUBSCRIBE reply:{name}" for name in random_names(6)), connection=connection))
-
-
-@drill("RedisClientsBlocked", "name=worker .*cmd=blpop")
-def starve_a_worker(lab):
-    lab.cluster()
-    redis(lab, "CLIENT SETNAME worker").sendall(b"BLPOP jobs 0\r\n")
 
 
 @drill("TrafficFell", "(?s)subscribers have fallen from .* to 0.*lobby_v2.*no subscribers", ["ClusterTrafficFell"])

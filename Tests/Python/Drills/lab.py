@@ -206,14 +206,14 @@ class Lab(ExitStack):
             threading.Thread(target=client.listen, daemon=True).start()
         return clients
 
-    def backend(self, status=200, delay=0):
+    def backend(self, status=200, delay=0, answer=b'{"result":{"user":"ann"}}'):
         class Handler(BaseHTTPRequestHandler):
             def do_POST(self):
                 self.rfile.read(int(self.headers["Content-Length"]))
                 time.sleep(delay)
                 self.send_response_only(status)
                 self.end_headers()
-                self.wfile.write(b'{"result":{"user":"ann"}}')
+                self.wfile.write(answer)
 
         self.every(0, ThreadingHTTPServer(("127.0.0.1", 7000), Handler).serve_forever)
 

@@ -25,11 +25,6 @@ def drop(lab: Lab, packets: str) -> None:
     lab.run(f"nft '{chain}; add rule inet t c {packets} drop'")
 
 
-def fill_keys(lab: Lab, kibibytes: int) -> None:
-    lab.cluster(1, {"keys.max_memory": "10MiB", "keys.partitions": 1})
-    redis(lab, *(f"SETRANGE {key} 102400 x" for key in random_names(kibibytes // 100)))
-
-
 def after_steady_minutes(usual: str, changed: str) -> Callable[[], str]:
     change = time.monotonic() + 200
     return lambda: usual if time.monotonic() < change else changed

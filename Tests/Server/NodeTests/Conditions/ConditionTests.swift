@@ -18,8 +18,8 @@ import Testing
             ["\n> ", "\n1. ", "**Closed when**", "**Owner:**", "**Drill:**"].allSatisfy { section.contains($0) }
         }
         #expect(names.symmetricDifference(sections.map { String($0.prefix(while: \.isLetter)) }) == [])
-        let drills = try Checkout.text("Tests/Python/Drills/incidents.py")
-            .components(separatedBy: "@drill(\"").dropFirst().map { String($0.prefix(while: \.isLetter)) }
+        let drills = try ["incidents", "redis_incidents"].map { try Checkout.text("Tests/Python/Drills/\($0).py") }
+            .joined().components(separatedBy: "@drill(\"").dropFirst().map { String($0.prefix(while: \.isLetter)) }
         #expect(names.symmetricDifference(drills) == [])
     }
 

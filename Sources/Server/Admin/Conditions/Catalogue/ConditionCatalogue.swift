@@ -1,6 +1,6 @@
 /// Every `Condition` that an operator is alerted to. `ConditionTests` generates deploy/prometheus from them, and
 /// requires an example, a runbook section and a drill for each. A *drill* provokes the condition in a real cluster
-/// (Tests/Python/Drills/incidents.py).
+/// (Tests/Python/Drills).
 ///
 /// A condition that looks at the last minute raises its alert only once it has held for longer than a minute. A single
 /// burst, such as a failover or a restart, then raises none. Where one cause has several symptoms, `Signal.unless`
