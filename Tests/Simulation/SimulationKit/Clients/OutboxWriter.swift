@@ -24,7 +24,11 @@ final class OutboxWriter: Client {
         }
 
         func exchange(_ request: OutboxRequest, _ done: @escaping (Result<OutboxPage, OutboxFailure>) -> Void) {
-            writer.exchange(request) { result in self.post { _ in done(result) } }
+            let isBelowLevel6 = !node.brokers[shard].hub.supportsOutboxCreations
+            writer.exchange(request) { result in
+                if isBelowLevel6, let page = try? result.get() { self.writer.earlyRows.formUnion(page.rows.map(\.key)) }
+                self.post { _ in done(result) }
+            }
         }
 
         func close() { writer.sources.removeAll { $0 === self } }
@@ -72,6 +76,8 @@ final class OutboxWriter: Client {
     private var ambiguousRows = 0
     /// How often a row has been rewritten.
     private var migratedRows = 0
+    /// The rows that were read below feature level 6. Their receipts lack a creation, so each may be recorded once.
+    private var earlyRows: Set<OutboxRowKey> = []
 
     override var isIdle: Bool { openTransactions == 0 }
     override var state: String { table.first.map { "the outbox has \(table.count) rows, from \($0.key.id) on" } ?? "" }
@@ -264,8 +270,8 @@ final class OutboxWriter: Client {
             simulation.fail("the outbox has reported \(reports) failed rows of \(badRows)")
         }
         let records = simulation.messages.messages(of: settings.migratedRoom).count
-        if records > migratedRows {
-            simulation.fail("the outbox has recorded \(records) migrated rows of \(migratedRows)")
+        if records > migratedRows + earlyRows.count {
+            simulation.fail("the outbox has recorded \(records) migrated rows of \(migratedRows + earlyRows.count)")
         }
         if mustDrain, !expected.isEmpty { simulation.sometimes.note(.outboxExact) }
     }
