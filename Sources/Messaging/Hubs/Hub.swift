@@ -190,11 +190,13 @@ package final class Hub {
 
     package func advance(now: Instant) { context.advance(now: now) }
 
-    /// Starts a new turn. All directives of the previous turn must have been handled. Call it before messages are
-    /// received: the live list of a room is read when a `.broadcast` is handled, so a session that must not get that
-    /// message may only join the list afterwards.
+    /// Starts a new turn. The directives that were taken from `directives` must have been handled: the live list of a
+    /// room is read when a `.broadcast` is handled, so a session that must not get that message may only join the list
+    /// afterwards.
     package func beginTurn() {
         registry.beginTurn()
+        // These come from messages that were received between two turns.
+        for case .broadcast(let room, _) in context.directives { registry.noteBroadcast(in: room) }
         uncounted = InFlight.Amount()
         if pacing.isDelaying { pacing.release(isBackedUp: isBackedUp, in: context) }
         if registry.hasDeferred { subscribes.startDeferred() }

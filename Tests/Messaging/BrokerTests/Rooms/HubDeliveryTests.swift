@@ -50,6 +50,20 @@ import Testing
         scene.expect("read 1000 from 6; messages [6, 7]; broadcast 8")
     }
 
+    @Test("a subscriber that arrives after a broadcast between two turns starts once the edge has handled it")
+    func broadcastBetweenTurns() {
+        let scene = HubScene()
+        scene.subscribe()
+        scene.expect("started after 5 []")
+        let late = scene.hub.openSession()!
+        scene.deliver(6..<7)
+        scene.hub.subscribe(RequestToken(session: late, command: 1), room: scene.room, options: SubscribeOptions())
+        scene.hub.beginTurn()
+        scene.expect("broadcast 6")
+        scene.hub.beginTurn()
+        scene.expect("started after 6 []")
+    }
+
     @Test("a subscriber that started on the answer to an earlier registration resubscribes if the epoch has changed")
     func staleEpoch() {
         let scene = HubScene()
