@@ -100,8 +100,9 @@ package struct OutboxSQL: Sendable {
         var readsSystemColumns = false
     }
 
-    /// The SQLSTATEs of two timeouts, an untranslatable character, a text above 1 GB, and a failed allocation.
-    static let codesOfOneRow = ["55P03", "57014", "22P05", "54000", "XX000"]
+    /// The SQLSTATEs of two timeouts, an untranslatable character, a text above 1 GB, a failed allocation, and the
+    /// constraints that can be deferred.
+    static let codesOfOneRow = ["55P03", "57014", "22P05", "54000", "XX000", "23503", "23505", "23P01"]
 
     static let seesSessions = """
         SELECT has_table_privilege('pg_catalog.pg_stat_activity', 'SELECT')
@@ -138,8 +139,8 @@ package struct OutboxSQL: Sendable {
     /// Results are in the log, so this must never change.
     static func hash(_ text: String) -> UInt64 { text.utf8.reduce(1) { SplitMix64.mix($0 ^ UInt64($1)) } >> 24 }
 
-    /// This is below PostgreSQL's default `deadlock_timeout` of one second. In a deadlock, the reader gives up before
-    /// PostgreSQL can abort the other transaction, which may be a migration.
+    /// This is below PostgreSQL's default `deadlock_timeout` of one second. In a deadlock, the reader thus usually
+    /// gives up before PostgreSQL aborts the other transaction, which may be a migration.
     private static let limitLockWait = "SET LOCAL lock_timeout = '500ms';"
 
     /// A queue's statistics are always stale, so the planner is left no choice but the primary key. Row-level
@@ -196,11 +197,11 @@ package struct OutboxSQL: Sendable {
         var skipping = request.skipping
         if !request.deleting.isEmpty {
             let condition = matching(request.deleting, options)
-            // Deferred triggers must run before the next SELECT, which would otherwise miss a row that they put back.
-            statements.append("\(OutboxSQL.begin) SET LOCAL synchronous_commit = on; SET CONSTRAINTS ALL IMMEDIATE;")
+            statements.append("\(OutboxSQL.begin) SET LOCAL synchronous_commit = on;")
             statements.append(
                 options.isolatesRows ? deleteUnlocked(where: condition) : "DELETE FROM \(table) WHERE \(condition);"
             )
+            statements.append(OutboxSQL.runDeferredTriggers(options))
             statements.append(
                 """
                 SELECT id, \(options.isolatesRows ? condition : "false"),
@@ -222,6 +223,14 @@ package struct OutboxSQL: Sendable {
             """
         statements.append(facts(hasOtherReader: options.looksForOthers ? hasOtherReader : "false"))
         return statements.joined(separator: "\n") + "COMMIT"
+    }
+
+    /// Without this, the SELECT after a DELETE would miss a row that a deferred trigger puts back. A trigger that itself
+    /// relies on a deferred constraint fails here. While rows are isolated, it is left to run at the commit.
+    private static func runDeferredTriggers(_ options: Options) -> String {
+        let statement = "SET CONSTRAINTS ALL IMMEDIATE;"
+        guard options.isolatesRows else { return statement }
+        return "DO $$ BEGIN \(statement) EXCEPTION WHEN integrity_constraint_violation THEN NULL; END $$;"
     }
 
     /// SKIP LOCKED would need the UPDATE privilege.

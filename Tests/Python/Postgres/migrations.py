@@ -336,6 +336,38 @@ def deferred_trigger(shop: Shop) -> None:
     same(messages(shop, "orders"), [1])
 
 
+def deferred_foreign_keys(shop: Shop) -> None:
+    """The application's triggers break deferred foreign keys for a moment, while a row is being deleted."""
+    shop.open()
+    shop.sql(
+        """CREATE TABLE notes (outbox_id bigint REFERENCES vencejo_outbox DEFERRABLE INITIALLY DEFERRED);
+        CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$ BEGIN
+            IF TG_OP = 'INSERT' THEN INSERT INTO notes VALUES (NEW.id);
+            ELSE DELETE FROM notes WHERE outbox_id = OLD.id; END IF;
+            RETURN NULL;
+        END $$;
+        CREATE TRIGGER note AFTER INSERT OR DELETE ON vencejo_outbox FOR EACH ROW EXECUTE FUNCTION note()"""
+    )
+    shop.commit("orders", 1)
+    shop.await_empty()
+    assert "foreign key" not in shop.log()
+    shop.sql(
+        """CREATE TABLE archive (id bigint PRIMARY KEY);
+        CREATE TABLE archived_notes (id bigint REFERENCES archive DEFERRABLE INITIALLY DEFERRED);
+        CREATE FUNCTION archive() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$ BEGIN
+            INSERT INTO archived_notes VALUES (OLD.id);
+            INSERT INTO archive VALUES (OLD.id);
+            RETURN NULL;
+        END $$;
+        CREATE CONSTRAINT TRIGGER archive AFTER DELETE ON vencejo_outbox DEFERRABLE INITIALLY DEFERRED
+            FOR EACH ROW EXECUTE FUNCTION archive()"""
+    )
+    shop.commit("orders", 2)
+    shop.await_empty()
+    shop.sql("DO $$ BEGIN ASSERT (SELECT count(*) FROM archive) = 1; END $$")
+    same(messages(shop, "orders"), [1, 2])
+
+
 def restarted_identity_in_partitions(shop: Shop) -> None:
     shop.sql(
         """CREATE TABLE vencejo_outbox (id bigserial PRIMARY KEY, method text, payload jsonb, created_at timestamptz)
@@ -491,6 +523,7 @@ DRILLS = [
     identical_rows_behind_a_view,
     updating_trigger,
     deferred_trigger,
+    deferred_foreign_keys,
     restarted_identity_in_partitions,
     advised_migration,
     failed_rows_in_a_migration,

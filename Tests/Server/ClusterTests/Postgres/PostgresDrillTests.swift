@@ -51,6 +51,10 @@ extension RealProcesses {
             )
         }
 
+        @Test func `triggers may rely on deferred foreign keys`() async throws {
+            try await run("deferred_foreign_keys")
+        }
+
         @Test func `the reader gives way to a migration that would deadlock with it`() async throws {
             try await run("migration_with_an_archive")
         }
