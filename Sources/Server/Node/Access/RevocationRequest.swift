@@ -18,7 +18,8 @@ struct RevocationRequest {
         guard let period, .seconds(1)...(.seconds(3660 * 86_400)) ~= period else {
             return .invalid("for how long? from 1s to 3660d: the longest time that a token or certificate is valid")
         }
-        let revokes = ["false", "0", "no", "off"].contains(parameters["undo", default: "false"].lowercased())
+        let negatives = ["false", "0", "no", "off", "none", "null", "nil", "undefined"]
+        let revokes = negatives.contains(parameters["undo", default: "false"].lowercased())
         return await body(RevocationRequest(user: Array(user.utf8), period: revokes ? period : nil))
     }
 }

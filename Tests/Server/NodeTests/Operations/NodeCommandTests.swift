@@ -65,6 +65,7 @@ import Tokens
             ("revoke user=", "invalid(whose"), ("revoke user=a", "done(2592000000)"),
             ("revoke user=a undo=", "done(0)"), ("revoke user=a for=1s", "(1000)"), ("revoke user=a for=0s", "invalid"),
             ("revoke user=a undo=true", "done(0)"), ("revoke user=a undo=False", "done(2592000000)"),
+            ("revoke user=a undo=None", "done(2592000000)"), ("revoke user=a undo=undefined", "done(2592000000)"),
             ("revoke user=a undo=1", "done(0)"), ("revoke user=a undo=0", "done(2592000000)"),
             ("revoke user=a for=3660d", "done("), ("revoke user=a for=3661d", "invalid(for how long"),
         ]
