@@ -27,10 +27,10 @@ package final class RESPNode: Sendable {
     }
 
     /// A CLIENT PAUSE.
-    struct Pause: Sendable {
-        var until: Instant
+    package struct Pause: Sendable {
+        package var until: Instant
         /// True if all commands wait, false if only writes do.
-        var isAll: Bool
+        package var isAll: Bool
     }
 
     struct SlowCommand: Sendable {
@@ -216,7 +216,7 @@ package final class RESPNode: Sendable {
 
     func clientLeft() { state.withLock { $0.clients -= 1 } }
 
-    var pause: Pause? { state.withLock { $0.pause } }
+    package var pause: Pause? { state.withLock { $0.pause } }
 
     /// If a pause is already active, the later end and the stricter mode win, as in Redis.
     func pause(_ pause: Pause?, at now: Instant) {

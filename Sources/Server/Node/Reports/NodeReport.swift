@@ -319,6 +319,7 @@ struct NodeReport: NodeReporting {
         var all = causes.disk(node.disk.space, flushError: node.writer.flushError)
         all += causes.secrets(differing: node.agreement.differingSecrets)
         all += keyMemory(brokers).map(causes.keys) ?? []
+        all += causes.clientPause(node.respServer.node.pause, at: MonotonicClock.now())
         all += causes.links(links, stopped: stopped)
         all += causes.slowLinks(links, objective: node.configuration.slo.messageP95)
         all += causes.backups(node.records.backups.withLock { $0 })

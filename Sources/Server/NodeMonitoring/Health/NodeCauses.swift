@@ -9,6 +9,7 @@ import NodeData
 import NodeSettings
 import PostgresOutbox
 import Primitives
+import RESPServer
 import Rooms
 import Tracing
 
@@ -157,6 +158,14 @@ package struct NodeCauses {
         let text =
             "Named consumers of \(node)'s rooms have stopped or fallen behind: \(worst.joined(separator: "; "))\(more)"
         return worst.isEmpty ? [] : [Cause(.info, PrintableText.of(text), see: "ConsumersStalled")]
+    }
+
+    package func clientPause(_ pause: RESPNode.Pause?, at now: Instant) -> [Cause] {
+        guard let pause, pause.until > now else { return [] }
+        let text =
+            "CLIENT PAUSE holds back the \(pause.isAll ? "commands" : "writes") of \(node)'s Redis clients for another "
+            + "\((pause.until - now).milliseconds / 1000 + 1) s. CLIENT UNPAUSE on that node ends it"
+        return [Cause(.warning, text, see: "RedisClientsBlocked")]
     }
 
     /// Reports sudden rises and falls in traffic and errors.

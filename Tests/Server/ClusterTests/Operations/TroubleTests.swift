@@ -184,6 +184,22 @@ extension RealProcesses {
             }
         }
 
+        @Test func `the status names a CLIENT PAUSE for as long as it lasts`() async throws {
+            try await ProcessCluster.run(oneNode()) { cluster in
+                try await cluster.startAndAwaitReady()
+                let redis = try await RedisSocket.connect(cluster.nodes[0].resp)
+                func pauses() async throws -> [String] {
+                    (try await cluster.status(0).causes ?? []).map(\.text).filter { $0.contains("CLIENT PAUSE") }
+                }
+                #expect(try await redis.call("CLIENT", "PAUSE", "0", "ALL").text == "OK")
+                #expect(try await pauses() == [])
+                #expect(try await redis.call("CLIENT", "PAUSE", "600000", "WRITE").text == "OK")
+                #expect(try await pauses().map { $0.contains("writes") && $0.contains("CLIENT UNPAUSE") } == [true])
+                #expect(try await redis.call("CLIENT", "UNPAUSE").text == "OK")
+                #expect(try await pauses() == [])
+            }
+        }
+
         @Test(
             "under ulimit -v, a node refuses writes before its memory is full, and starts again with all its keys",
             .disabled(
