@@ -227,12 +227,18 @@ final class ControlLeader {
         }
         // A new cluster passes through levels at which members report their categories without invalidation rules, and
         // no editable namespaces. Counting those reports would turn these off until the next ones arrive.
-        let early = own.limited(to: FeatureLevel.sharedSettings)
-        let isAnyEarly = reported.values.contains { (report: SharedSettings) -> Bool in
-            if early.keyCategories != own.keyCategories, report.keyCategories == early.keyCategories { return true }
-            return early.namespaces != own.namespaces && report.namespaces == early.namespaces
+        func mayBeDecidedTooEarly(_ setting: KeyPath<SharedSettings, some Equatable>) -> Bool {
+            func isEarly(_ report: SharedSettings) -> Bool {
+                report[keyPath: setting] == report.limited(to: FeatureLevel.sharedSettings)[keyPath: setting]
+            }
+            let supporters = reported.values.count { $0[keyPath: setting] == own[keyPath: setting] }
+            return !isEarly(own) && 2 * supporters <= members.count && reported.values.contains(where: isEarly)
         }
-        if control.agreed == nil, now - levelChangedAt < ControlLeader.timeout, isAnyEarly { return false }
+        if control.agreed == nil, now - levelChangedAt < ControlLeader.timeout,
+            mayBeDecidedTooEarly(\.keyCategories) || mayBeDecidedTooEarly(\.namespaces)
+        {
+            return false
+        }
         let before = control.agreed?.settings ?? own
         let agreed = before.changed(by: members.compactMap { reported[$0] }, members: members.count)
         guard agreed != control.agreed?.settings else {
