@@ -429,11 +429,12 @@ private final class Dialogue {
         let server = try await LocalRESPServer.start()
         let client = try RESPClient(server)
         #expect(client("CONFIG SET timeout 1000") == "OK")
-        let rows = ["get", "set", "publish", "client"].compactMap { RESPMetrics.commandNames.firstIndex(of: $0) }
-        for (mode, wanted) in [("WRITE", [false, true, true, false]), ("", [true, true, true, false])] {
+        let unpausing = ["auth", "hello", "select", "client"]
+        let rows = (["get", "set", "publish"] + unpausing).compactMap { RESPMetrics.commandNames.firstIndex(of: $0) }
+        for (mode, wanted) in [("WRITE", [false, true, true]), ("", [true, true, true])] {
             #expect(client("CLIENT PAUSE 9000000 \(mode)") == "OK")
             let held = try await server.onLoop { _, edge in rows.map { edge.isPaused(edge.registry.rows[$0].traits) } }
-            #expect(held == wanted)
+            #expect(held == wanted + unpausing.map { _ in false })
         }
         let counts = try await server.onLoop { _, edge -> [Int] in
             guard let state = edge.session(at: 0)?.client, state.lastActivity > state.created else { return [] }

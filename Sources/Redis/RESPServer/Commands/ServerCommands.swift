@@ -64,7 +64,7 @@ enum ServerCommands {
                 arity: -2,
                 flags: [.noscript, .loading, .stale, .fast, .noAuth, .allowBusy],
                 summary: "Authenticate to the server.",
-                traits: [.onSentinel]
+                traits: [.onSentinel, .neverPaused]
             ) { $0.auth($1) },
             ServerCommand(
                 "bgrewriteaof",
@@ -116,7 +116,7 @@ enum ServerCommands {
                 arity: -1,
                 flags: [.noscript, .loading, .stale, .fast, .noAuth, .allowBusy],
                 summary: "Handshake with Redis.",
-                traits: [.onSentinel]
+                traits: [.onSentinel, .neverPaused]
             ) { $0.hello($1) },
             ServerCommand(
                 "info",
@@ -278,7 +278,8 @@ enum ServerCommands {
                 since: "1.0.0",
                 arity: 2,
                 flags: [.loading, .stale, .fast],
-                summary: "Change the selected database for the current connection."
+                summary: "Change the selected database for the current connection.",
+                traits: [.neverPaused]
             ) { $0.select($1) },
             ServerCommand(
                 "spublish",

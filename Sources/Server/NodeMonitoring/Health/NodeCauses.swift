@@ -164,7 +164,7 @@ package struct NodeCauses {
         guard let pause, pause.until > now else { return [] }
         let text =
             "CLIENT PAUSE holds back the \(pause.isAll ? "commands" : "writes") of \(node)'s Redis clients for another "
-            + "\((pause.until - now).milliseconds / 1000 + 1) s. CLIENT UNPAUSE on that node ends it"
+            + "\((pause.until - now).milliseconds / 1000 + 1) s. `redis-cli CLIENT UNPAUSE` on that node ends it"
         return [Cause(.warning, text, see: "RedisClientsBlocked")]
     }
 
