@@ -14,6 +14,8 @@ package struct OutboxExchanges {
     private static let isolation = Interval.seconds(60)
     /// How often an exchange also searches `pg_stat_activity` for another reader of the table.
     private static let searchInterval = Interval.seconds(5)
+    /// How often an exchange is run before a lock timeout fails it. Each attempt waits for half a second.
+    private static let lockAttempts = 4
 
     private let sql: OutboxSQL
     /// Identifies this reader in its SQL statements, so that two readers of one table notice each other.
@@ -47,7 +49,7 @@ package struct OutboxExchanges {
         if seesSystemColumns == nil { seesSystemColumns = try connection.query(sql.seesSystemColumns) == [["t"]] }
         options.readsSystemColumns = seesSystemColumns == true
         do {
-            let page = try read(request, options, connection)
+            let page = try readPatiently(request, options, connection)
             if !page.undeleted.isEmpty || page.rows.contains(where: { !$0.key.isReadable }) {
                 isolatesUntil = now + OutboxExchanges.isolation
             }
@@ -59,22 +61,46 @@ package struct OutboxExchanges {
         }
     }
 
-    /// Runs the statements of `OutboxSQL.exchange`, and tells their results apart by the number of columns. Three
-    /// columns describe an ID that the deletion has left in use. Seven are the `facts` about the server and the table
-    /// (`OutboxSQL.facts`). The rest is the page: first a head with the table's lowest id, and then the rows.
+    /// Between two attempts, the reader holds no locks, which ends a deadlock.
+    private mutating func readPatiently(
+        _ request: OutboxRequest,
+        _ options: OutboxSQL.Options,
+        _ connection: PostgresConnection
+    ) throws(OutboxFailure) -> OutboxPage {
+        var attempt = 1
+        while true {
+            do {
+                var page = try read(request, options, connection)
+                // An earlier attempt may have deleted the rows.
+                if attempt > 1 { page.hasMissedRows = false }
+                return page
+            } catch {
+                guard error.isLockTimeout, attempt < OutboxExchanges.lockAttempts else { throw error }
+                try connection.query("ROLLBACK")
+                attempt += 1
+            }
+        }
+    }
+
+    /// Runs the statements of `OutboxSQL.exchange`, and tells their results apart by the number of columns. One column
+    /// is a row version that the deletion itself has written. Three describe an ID that the deletion has left in use.
+    /// Seven are the `facts` about the server and the table (`OutboxSQL.facts`). The rest is the page: first a head
+    /// with the table's lowest id, and then the rows.
     private mutating func read(_ request: OutboxRequest, _ options: OutboxSQL.Options, _ connection: PostgresConnection)
         throws(OutboxFailure) -> OutboxPage
     {
         var page = OutboxPage(rows: [], lowestID: nil)
         var (hasHead, facts) = (false, [String]())
+        var ownVersions: Set<UInt64> = []
         let deleted = try connection.run(sql.exchange(request, options)) { values in
             func text(_ column: Int) -> String { String(cString: values[column]) }
             switch values.count {
+            case 1: if let version = UInt64(text(0)) { ownVersions.insert(version) }
             case 3:
                 guard let id = Int64(text(0)) else { return }
                 page.remainingIDs.insert(id)
-                page.newVersions[id] = UInt64(text(2))
-                if text(1) == "t" || !text(2).isEmpty { page.undeleted.insert(id) }
+                if let version = UInt64(text(2)), ownVersions.contains(version) { page.newVersions[id] = version }
+                if text(1) == "t" || page.newVersions[id] != nil { page.undeleted.insert(id) }
             case 7: facts = values.indices.map(text)
             case _ where !exchange(&hasHead, with: true): page.lowestID = Int64(text(0))
             default: page.rows.append(OutboxExchanges.row(values, connection))

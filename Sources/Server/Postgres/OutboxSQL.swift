@@ -100,9 +100,9 @@ package struct OutboxSQL: Sendable {
         var readsSystemColumns = false
     }
 
-    /// The SQLSTATEs of two timeouts, an untranslatable character, a text above 1 GB, a failed allocation, and the
-    /// constraints that can be deferred.
-    static let codesOfOneRow = ["55P03", "57014", "22P05", "54000", "XX000", "23503", "23505", "23P01"]
+    /// The SQLSTATEs of two timeouts, an untranslatable character, a text above 1 GB, and a failed allocation.
+    static let codesOfOneRow = [lockTimeoutCode, "57014", "22P05", "54000", "XX000"]
+    static let lockTimeoutCode = "55P03"
 
     static let seesSessions = """
         SELECT has_table_privilege('pg_catalog.pg_stat_activity', 'SELECT')
@@ -128,19 +128,23 @@ package struct OutboxSQL: Sendable {
             """
     }
 
-    /// The row's `xmin` if the current transaction or one of its savepoints has written the row, and otherwise empty.
-    /// A row that is visible although its transaction is in progress can only be this transaction's own.
-    private static let ownVersion = """
-        CASE WHEN age(xmin) > 0 THEN ''
-            WHEN pg_xact_status((pg_current_xact_id()::text::bigint - age(xmin))::text::xid8) = 'in progress'
-            THEN xmin::text ELSE '' END
+    /// The `xmin`s that mark a row as written by the current transaction. One is the transaction's ID, which also
+    /// covers what deferred triggers write at the commit. The others are those of savepoints: a row that is visible
+    /// although its transaction is in progress can only be this transaction's own.
+    private func ownVersions(where condition: String) -> String {
         """
+        SELECT pg_current_xact_id_if_assigned()::xid::text UNION ALL
+        SELECT xmin::text FROM \(table) WHERE \(condition) AND CASE WHEN age(xmin) > 0 THEN false
+            ELSE pg_xact_status((pg_current_xact_id()::text::bigint - age(xmin))::text::xid8) = 'in progress' END;
+        """
+    }
 
     /// Results are in the log, so this must never change.
     static func hash(_ text: String) -> UInt64 { text.utf8.reduce(1) { SplitMix64.mix($0 ^ UInt64($1)) } >> 24 }
 
     /// This is below PostgreSQL's default `deadlock_timeout` of one second. In a deadlock, the reader thus usually
-    /// gives up before PostgreSQL aborts the other transaction, which may be a migration.
+    /// gives up before PostgreSQL aborts the other transaction, which may be a migration. `OutboxExchanges` then tries
+    /// again.
     private static let limitLockWait = "SET LOCAL lock_timeout = '500ms';"
 
     /// A queue's statistics are always stale, so the planner is left no choice but the primary key. Row-level
@@ -185,35 +189,38 @@ package struct OutboxSQL: Sendable {
             """
     }
 
-    /// Deletes in one transaction, and reads in the next. There are three results:
-    /// 1. The IDs to delete that are still in use. If rows are isolated, each says whether its row is still the same.
-    ///    Each also has its `ownVersion`.
-    /// 2. The `page`.
-    /// 3. The `facts`.
+    /// Deletes in one transaction, and reads in the next. There are up to four results:
+    /// 1. The `ownVersions` of the deletion.
+    /// 2. The IDs to delete that are still in use, each with its row's `xmin`. If rows are isolated, each also says
+    ///    whether its row is still the same.
+    /// 3. The `page`.
+    /// 4. The `facts`.
     func exchange(_ request: OutboxRequest, _ options: Options) -> String {
         let mark = "/* vencejo outbox \(OutboxSQL.hash(table)) reader "
         let ownMark = options.reader.map { "\(mark)\($0) */" } ?? ""
-        var statements = [ownMark]
+        var statements = [ownMark, OutboxSQL.begin]
         var skipping = request.skipping
         if !request.deleting.isEmpty {
             let condition = matching(request.deleting, options)
-            statements.append("\(OutboxSQL.begin) SET LOCAL synchronous_commit = on;")
+            let hasID = "id = ANY (\(OutboxSQL.array(request.deleting.map(\.id))))"
+            statements.append("SET LOCAL synchronous_commit = on;")
             statements.append(
                 options.isolatesRows ? deleteUnlocked(where: condition) : "DELETE FROM \(table) WHERE \(condition);"
             )
-            statements.append(OutboxSQL.runDeferredTriggers(options))
+            if options.readsSystemColumns { statements.append(ownVersions(where: hasID)) }
+            // A deferred trigger may put a row back at the commit. SET CONSTRAINTS would make it run sooner, but would
+            // also change what the application's triggers do.
             statements.append(
                 """
-                SELECT id, \(options.isolatesRows ? condition : "false"),
-                    \(options.readsSystemColumns ? OutboxSQL.ownVersion : "''") FROM \(table)
-                WHERE id = ANY (\(OutboxSQL.array(request.deleting.map(\.id)))); COMMIT;
+                COMMIT; \(OutboxSQL.begin)
+                SELECT id, \(options.isolatesRows ? condition : "false"), \(options.readsSystemColumns ? "xmin" : "''")
+                FROM \(table) WHERE \(hasID);
                 """
             )
             if options.isolatesRows { skipping += request.deleting.map(\.id) }
         }
         // PostgreSQL 14 hashes the array of `= ANY`, but not that of `<> ALL`.
         let isWanted = "(t.id = ANY (\(OutboxSQL.array(skipping)))) IS NOT TRUE"
-        statements.append(OutboxSQL.begin)
         if options.isolatesRows { statements.append(findUnreadable(request, where: isWanted)) }
         statements.append(page(request, where: isWanted, options))
         let hasOtherReader = """
@@ -223,14 +230,6 @@ package struct OutboxSQL: Sendable {
             """
         statements.append(facts(hasOtherReader: options.looksForOthers ? hasOtherReader : "false"))
         return statements.joined(separator: "\n") + "COMMIT"
-    }
-
-    /// Without this, the SELECT after a DELETE would miss a row that a deferred trigger puts back. A trigger that itself
-    /// relies on a deferred constraint fails here. While rows are isolated, it is left to run at the commit.
-    private static func runDeferredTriggers(_ options: Options) -> String {
-        let statement = "SET CONSTRAINTS ALL IMMEDIATE;"
-        guard options.isolatesRows else { return statement }
-        return "DO $$ BEGIN \(statement) EXCEPTION WHEN integrity_constraint_violation THEN NULL; END $$;"
     }
 
     /// SKIP LOCKED would need the UPDATE privilege.

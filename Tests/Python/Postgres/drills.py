@@ -12,6 +12,7 @@ from functools import partial
 from pathlib import Path
 
 import migrations
+import triggers
 from shop import FAILED, MIGRATED, Shop, Writers, messages, metric, publish, same, subscribe
 
 from harness.database import BOUNCER_PORT, PASSWORD, Database, program
@@ -586,7 +587,7 @@ if __name__ == "__main__":
     drills += [low_level, faults, long_outage, reused_ids, standby, switch_over, unreadable_row, locked_row]
     drills += [without_trigger, reader_without_outbox, oversized_row, unanswered_statement, unlogged_partition]
     drills += [erased_failed_rows, failed_row_in_a_new_cluster, erased_invalid_edit, migration_on_a_standby]
-    drills += migrations.DRILLS
+    drills += migrations.DRILLS + triggers.DRILLS
     main(
         {"manual": (manual, lambda: Page("web/postgres-outbox.md"))}
         | {drill.__name__: (drill, Region) for drill in (redis_mode, no_library)}

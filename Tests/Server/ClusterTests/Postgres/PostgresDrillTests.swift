@@ -51,8 +51,8 @@ extension RealProcesses {
             )
         }
 
-        @Test func `triggers may rely on deferred foreign keys`() async throws {
-            try await run("deferred_foreign_keys")
+        @Test func `triggers may rely on deferred foreign keys, and wait for locks`() async throws {
+            try await run("deferred_foreign_keys", "trigger_that_waits")
         }
 
         @Test func `the reader gives way to a migration that would deadlock with it`() async throws {
