@@ -6,6 +6,7 @@ DRILL_POSTGRES names the folder with the programs of another PostgreSQL than the
 import json
 import os
 import shutil
+import signal
 import sys
 import time
 from functools import partial
@@ -312,6 +313,19 @@ def reader_without_outbox(shop: Shop) -> None:
     assert metric(shop, "lag_seconds", (reader + 1) % 3) > 5
 
 
+def outbox_removed_by_a_reload(shop: Shop) -> None:
+    """The reader's node drops the outbox after the others have seen that it has it."""
+    shop.open(size=3)
+    shop.warm_up()
+    reader = shop.reader()
+    time.sleep(6)
+    shop.tables = shop.tables.partition("[[postgres_outbox]]")[0]
+    shop.write()
+    shop.nodes[reader].send_signal(signal.SIGHUP)
+    status = partial(shop.run, "vencejo", "status", check=False)
+    until(lambda: f"n{reader + 1} should read it" in status(), status, 60, pause=2)
+
+
 def pgbouncer(shop: Shop) -> None:
     shop.database.start_bouncer()
     shop.open(url=shop.database.url(port=BOUNCER_PORT), batch_size=2)
@@ -587,7 +601,7 @@ if __name__ == "__main__":
     drills += [low_level, faults, long_outage, reused_ids, standby, switch_over, unreadable_row, locked_row]
     drills += [without_trigger, reader_without_outbox, oversized_row, unanswered_statement, unlogged_partition]
     drills += [erased_failed_rows, failed_row_in_a_new_cluster, erased_invalid_edit, migration_on_a_standby]
-    drills += migrations.DRILLS + triggers.DRILLS
+    drills += [outbox_removed_by_a_reload, *migrations.DRILLS, *triggers.DRILLS]
     main(
         {"manual": (manual, lambda: Page("web/postgres-outbox.md"))}
         | {drill.__name__: (drill, Region) for drill in (redis_mode, no_library)}

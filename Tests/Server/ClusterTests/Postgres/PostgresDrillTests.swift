@@ -66,6 +66,9 @@ extension RealProcesses {
         @Test("migrations under traffic repeat no row, and a reader that lacks the outbox is reported", .thorough)
         func migrations() async throws { try await run("migrations_under_traffic", "reader_without_outbox") }
 
+        @Test("a reader that loses the outbox in a reload is reported", .thorough)
+        func reloadedReader() async throws { try await run("outbox_removed_by_a_reload") }
+
         @Test("a payload whose text exceeds 1 GB fails alone, and rows are tried one by one after a timeout", .thorough)
         func oversized() async throws { try await run("oversized_row", "unanswered_statement") }
 
