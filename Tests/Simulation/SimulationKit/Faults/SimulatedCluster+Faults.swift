@@ -135,6 +135,10 @@ extension SimulatedCluster {
                 node = wrong[0]
                 offset = 0
             }
+            // The others count a corrected clock as wrong until they have measured it again.
+            let unproven = nodes.count { $0 !== node && ($0.wallOffset != 0 || now < $0.seemsWrongUntil) }
+            if swarm.agreesOnTime, offset != 0, (unproven + 1) * 2 >= swarm.nodes { return }
+            if node.wallOffset != 0 { node.seemsWrongUntil = now + .milliseconds(1100) }
             node.wallOffset = offset
             sometimes.note(.clockJumped)
         case .leaderChurn: churn()

@@ -70,6 +70,8 @@ final class SimulatedNode {
     var hasHadPeers = false
     /// Milliseconds that the wall clock is off.
     var wallOffset: Int64 = 0
+    /// Until then, the other nodes may still have a reading from before the clock was corrected.
+    var seemsWrongUntil = Instant.zero
     /// `Fault.permanent` has left it broken.
     var isAbandoned = false
     /// The node is not a founder, and may join later.

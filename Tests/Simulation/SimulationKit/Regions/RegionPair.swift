@@ -139,7 +139,8 @@ final class RegionPair {
     /// Waits until the standby has all that the primary has now.
     func converge() -> Bool {
         var targets: [LogIndex]?
-        return simulation.wait(.seconds(90), "the standby catches up") {
+        // With one entry in each append, a standby copies fewer than 100 entries a second.
+        return simulation.wait(.seconds(300), "the standby catches up") {
             for side in sides where side.region.role == .fenced { side.request(.region(.follow)) }
             if standby.region.role == .standby, standby.region.hasConflict { resolveConflict() }
             let primary = primary
