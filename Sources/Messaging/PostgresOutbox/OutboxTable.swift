@@ -87,7 +87,6 @@ package struct OutboxFailure: Error, Sendable {
     package var reason: String
     /// A single row may be the cause: it is locked, or cannot be converted.
     package var mayBeCausedByOneRow: Bool
-    package var isLockTimeout = false
 
     package init(reason: String, mayBeCausedByOneRow: Bool = false) {
         self.reason = reason

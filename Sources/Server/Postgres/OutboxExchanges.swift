@@ -14,8 +14,6 @@ package struct OutboxExchanges {
     private static let isolation = Interval.seconds(60)
     /// How often an exchange also searches `pg_stat_activity` for another reader of the table.
     private static let searchInterval = Interval.seconds(5)
-    /// How often an exchange is run before a lock timeout fails it. Each attempt waits for half a second.
-    private static let lockAttempts = 4
 
     private let sql: OutboxSQL
     /// Identifies this reader in its SQL statements, so that two readers of one table notice each other.
@@ -49,7 +47,7 @@ package struct OutboxExchanges {
         if seesSystemColumns == nil { seesSystemColumns = try connection.query(sql.seesSystemColumns) == [["t"]] }
         options.readsSystemColumns = seesSystemColumns == true
         do {
-            let page = try readPatiently(request, options, connection)
+            let page = try read(request, options, connection)
             if !page.undeleted.isEmpty || page.rows.contains(where: { !$0.key.isReadable }) {
                 isolatesUntil = now + OutboxExchanges.isolation
             }
@@ -58,27 +56,6 @@ package struct OutboxExchanges {
             seesSystemColumns = nil
             if error.mayBeCausedByOneRow { isolatesUntil = now + OutboxExchanges.isolation }
             throw error
-        }
-    }
-
-    /// Between two attempts, the reader holds no locks, which ends a deadlock.
-    private mutating func readPatiently(
-        _ request: OutboxRequest,
-        _ options: OutboxSQL.Options,
-        _ connection: PostgresConnection
-    ) throws(OutboxFailure) -> OutboxPage {
-        var attempt = 1
-        while true {
-            do {
-                var page = try read(request, options, connection)
-                // An earlier attempt may have deleted the rows.
-                if attempt > 1 { page.hasMissedRows = false }
-                return page
-            } catch {
-                guard error.isLockTimeout, attempt < OutboxExchanges.lockAttempts else { throw error }
-                try connection.query("ROLLBACK")
-                attempt += 1
-            }
         }
     }
 

@@ -101,8 +101,7 @@ package struct OutboxSQL: Sendable {
     }
 
     /// The SQLSTATEs of two timeouts, an untranslatable character, a text above 1 GB, and a failed allocation.
-    static let codesOfOneRow = [lockTimeoutCode, "57014", "22P05", "54000", "XX000"]
-    static let lockTimeoutCode = "55P03"
+    static let codesOfOneRow = ["55P03", "57014", "22P05", "54000", "XX000"]
 
     static let seesSessions = """
         SELECT has_table_privilege('pg_catalog.pg_stat_activity', 'SELECT')
@@ -142,10 +141,8 @@ package struct OutboxSQL: Sendable {
     /// Results are in the log, so this must never change.
     static func hash(_ text: String) -> UInt64 { text.utf8.reduce(1) { SplitMix64.mix($0 ^ UInt64($1)) } >> 24 }
 
-    /// This is below PostgreSQL's default `deadlock_timeout` of one second. In a deadlock, the reader thus usually
-    /// gives up before PostgreSQL aborts the other transaction, which may be a migration. `OutboxExchanges` then tries
-    /// again.
-    private static let limitLockWait = "SET LOCAL lock_timeout = '500ms';"
+    /// The application's triggers run with this too, and some swallow errors. A shorter wait would lose their effects.
+    private static let limitLockWait = "SET LOCAL lock_timeout = '2s';"
 
     /// A queue's statistics are always stale, so the planner is left no choice but the primary key. Row-level
     /// security gives an error instead of hiding rows.

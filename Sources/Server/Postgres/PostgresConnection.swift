@@ -79,7 +79,6 @@ package final class PostgresConnection {
         let deadline = MonotonicClock.now() + PostgresConnection.timeout
         guard pq.sendQuery(handle, sql) == 1 else { throw lastFailure }
         var deleted = 0
-        var lockTimeout: OutboxFailure?
         while true {
             while pq.isBusy(handle) == 1 {
                 let (unsent, now) = (pq.flush(handle), MonotonicClock.now())
@@ -108,13 +107,9 @@ package final class PostgresConnection {
                 var failure = pq.errorField(result, Int32(UInt8(ascii: "M"))).map(failure) ?? lastFailure
                 let code = pq.errorField(result, Int32(UInt8(ascii: "C"))).map { String(cString: $0) }
                 failure.mayBeCausedByOneRow = OutboxSQL.codesOfOneRow.contains(code ?? "")
-                failure.isLockTimeout = code == OutboxSQL.lockTimeoutCode
-                guard failure.isLockTimeout else { throw failure }
-                // Reading to the end keeps the connection usable.
-                lockTimeout = failure
+                throw failure
             }
         }
-        if let lockTimeout { throw lockTimeout }
         takeNotifications()
         return deleted
     }

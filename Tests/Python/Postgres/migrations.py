@@ -399,7 +399,7 @@ def renamed_columns(shop: Shop) -> None:
 
 
 def migration_with_an_archive(shop: Shop) -> None:
-    """The reader's DELETE and a migration lock two tables in opposite order, and the migration waits first."""
+    """A migration in the manual's order waits for a DELETE whose trigger has yet to lock the archive."""
     shop.open()
     shop.sql("""
         CREATE TABLE archive (LIKE vencejo_outbox);
@@ -414,10 +414,10 @@ def migration_with_an_archive(shop: Shop) -> None:
         CREATE TRIGGER archive BEFORE DELETE ON vencejo_outbox FOR EACH ROW EXECUTE FUNCTION archive()
     """)
     with shop.database.connect() as migration, migration.transaction():
-        migration.execute("ALTER TABLE archive ALTER payload TYPE json")
         shop.commit("orders", 1)
         until(lambda: shop.sql("SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep'"), "the trigger")
         migration.execute("ALTER TABLE vencejo_outbox ALTER payload TYPE json")
+        migration.execute("ALTER TABLE archive ALTER payload TYPE json")
     shop.await_empty()
     same((messages(shop, "orders"), shop.sql("SELECT count(*) FROM archive")), ([1], [(1,)]))
 

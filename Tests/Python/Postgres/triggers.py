@@ -73,13 +73,14 @@ def deferred_foreign_keys(shop: Shop) -> None:
 
 
 def trigger_that_waits(shop: Shop) -> None:
-    """The lock is held for longer than one attempt waits, and the deletion still succeeds without an error."""
+    """The trigger would swallow a lock timeout, and so lose its effect."""
     shop.open()
     shop.sql(
         """CREATE TABLE sent AS SELECT 0 AS total;
         CREATE FUNCTION tally() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$ BEGIN
             UPDATE sent SET total = total + 1;
             RETURN NULL;
+        EXCEPTION WHEN OTHERS THEN RETURN NULL;
         END $$;
         CREATE TRIGGER tally AFTER DELETE ON vencejo_outbox FOR EACH ROW EXECUTE FUNCTION tally()"""
     )
@@ -97,7 +98,6 @@ def trigger_that_waits(shop: Shop) -> None:
         )
     shop.await_empty()
     same((messages(shop, "orders"), shop.sql("SELECT total FROM sent")), ([1], [(1,)]))
-    assert "lock timeout" not in shop.log()
 
 
 DRILLS = [updating_trigger, deferred_trigger, deferred_foreign_keys, trigger_that_waits]

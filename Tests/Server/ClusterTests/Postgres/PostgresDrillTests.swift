@@ -55,7 +55,7 @@ extension RealProcesses {
             try await run("deferred_foreign_keys", "trigger_that_waits")
         }
 
-        @Test func `the reader gives way to a migration that would deadlock with it`() async throws {
+        @Test func `a migration in the manual's order does not deadlock with the reader`() async throws {
             try await run("migration_with_an_archive")
         }
 
