@@ -54,10 +54,11 @@ struct PendingDeletions {
         assert(ready.starts(with: keys), "during a read, rows only join the end of the queue")
         ready.removeFirst(keys.count)
         guard !page.undeleted.isEmpty else { return }
+        // Later rows must not postpone the retry of earlier ones.
+        if undeleted.isEmpty { nextRetry = now + PendingDeletions.retryPause }
         for var key in keys where page.undeleted.contains(key.id) {
             key.version = page.newVersions[key.id] ?? key.version
             undeleted.append(key)
         }
-        nextRetry = now + PendingDeletions.retryPause
     }
 }

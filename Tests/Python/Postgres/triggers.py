@@ -100,4 +100,27 @@ def trigger_that_waits(shop: Shop) -> None:
     same((messages(shop, "orders"), shop.sql("SELECT total FROM sent")), ([1], [(1,)]))
 
 
-DRILLS = [updating_trigger, deferred_trigger, deferred_foreign_keys, trigger_that_waits]
+def kept_rows_under_traffic(shop: Shop) -> None:
+    """Each row survives its first deletion. It is deleted again although further rows keep arriving."""
+    shop.open()
+    shop.sql(
+        """CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$ BEGIN
+            INSERT INTO vencejo_outbox VALUES (OLD.id, OLD.method, OLD.payload, 1, OLD.created_at);
+            RETURN NULL;
+        END $$;
+        CREATE TRIGGER keep AFTER DELETE ON vencejo_outbox FOR EACH ROW WHEN (OLD.partition = 0)
+            EXECUTE FUNCTION keep()"""
+    )
+    sent: list[int] = []
+
+    def has_first_row_left() -> bool:
+        sent.append(len(sent))
+        shop.commit("orders", sent[-1])
+        return not shop.sql("SELECT FROM vencejo_outbox WHERE id = 1")
+
+    until(has_first_row_left, "the first row to leave", 20, pause=0.1)
+    shop.await_empty()
+    same(messages(shop, "orders"), sent)
+
+
+DRILLS = [updating_trigger, deferred_trigger, deferred_foreign_keys, trigger_that_waits, kept_rows_under_traffic]

@@ -55,6 +55,10 @@ extension RealProcesses {
             try await run("deferred_foreign_keys", "trigger_that_waits")
         }
 
+        @Test func `a deletion is repeated under steady traffic`() async throws {
+            try await run("kept_rows_under_traffic")
+        }
+
         @Test func `a migration in the manual's order does not deadlock with the reader`() async throws {
             try await run("migration_with_an_archive")
         }
