@@ -8,7 +8,7 @@ import Rooms
 /// `OutboxRequest`, deletes the rows that the reader is done with, and returns the next rows as an `OutboxPage`.
 package struct OutboxExchanges {
     /// For how long exchanges *isolate* rows after a single row may have caused trouble. The database then converts
-    /// the rows to UTF-8 text one by one, and deletes them one by one if some are locked
+    /// the rows to UTF-8 text one by one, and looks for locked rows before it deletes any
     /// (`OutboxSQL.Options.isolatesRows`). That is slower, but a row that is locked or cannot be converted no longer
     /// fails the whole exchange.
     private static let isolation = Interval.seconds(60)

@@ -229,23 +229,54 @@ package struct OutboxSQL: Sendable {
         return statements.joined(separator: "\n") + "COMMIT"
     }
 
-    /// SKIP LOCKED would need the UPDATE privilege.
+    /// Deletes those of the rows that need no lock that another transaction holds.
+    ///
+    /// SKIP LOCKED would need the UPDATE privilege, and would miss the locks that triggers take. So a dry run tries the
+    /// deletion with short timeouts, and is rolled back. It must not commit, because a trigger may have swallowed a
+    /// timeout and lost its effect. Other errors are left for the real deletion to report.
+    ///
+    /// The dry run first tries all rows at once, and waits long enough to get its turn at a row that is merely busy.
     private func deleteUnlocked(where condition: String) -> String {
-        let body = """
-            DECLARE outbox_id bigint;
+        // This runs the deferred triggers too.
+        let rollBack = "SET CONSTRAINTS ALL IMMEDIATE; RAISE 'dry run';"
+        let dryRun = """
+            DECLARE outbox_id bigint; outbox_ids bigint[] := ARRAY(SELECT id FROM \(table) WHERE \(condition));
+                outbox_unlocked bigint[] := '{}';
             BEGIN
-                DELETE FROM \(table) WHERE \(condition);
-            EXCEPTION WHEN lock_not_available THEN
-                FOR outbox_id IN SELECT id FROM \(table) WHERE \(condition) LOOP
-                    EXIT WHEN clock_timestamp() > now() + interval '2s';
-                    BEGIN
-                        DELETE FROM \(table) WHERE id = outbox_id AND \(condition);
-                    EXCEPTION WHEN lock_not_available THEN NULL;
-                    END;
-                END LOOP;
+                BEGIN
+                    DELETE FROM \(table) WHERE id = ANY (outbox_ids);
+                    \(rollBack)
+                EXCEPTION
+                    WHEN lock_not_available THEN
+                        SET LOCAL lock_timeout = '1ms';
+                        FOREACH outbox_id IN ARRAY outbox_ids LOOP
+                            EXIT WHEN clock_timestamp() > now() + interval '2s';
+                            BEGIN
+                                DELETE FROM \(table) WHERE id = outbox_id;
+                                \(rollBack)
+                            EXCEPTION
+                                WHEN lock_not_available THEN NULL;
+                                WHEN OTHERS THEN outbox_unlocked := outbox_unlocked || outbox_id;
+                            END;
+                        END LOOP;
+                    WHEN OTHERS THEN outbox_unlocked := outbox_ids;
+                END;
+                PERFORM set_config('vencejo.unlocked', outbox_unlocked::text, true);
             END
             """
-        return "SET LOCAL lock_timeout = '1ms'; DO \(quoted(body)); \(OutboxSQL.limitLockWait)"
+        // Even a DELETE of no rows runs statement-level triggers, which may wait.
+        let deletion = """
+            DECLARE outbox_unlocked bigint[] := current_setting('vencejo.unlocked');
+            BEGIN
+                IF outbox_unlocked <> '{}' THEN
+                    DELETE FROM \(table) WHERE id = ANY (outbox_unlocked) AND \(condition);
+                END IF;
+            END
+            """
+        return """
+            SET LOCAL lock_timeout = '100ms'; DO \(quoted(dryRun));
+            \(OutboxSQL.limitLockWait) DO \(quoted(deletion));
+            """
     }
 
     /// Converts the rows of the next page one by one, and leaves the IDs of those that fail in two settings, which last

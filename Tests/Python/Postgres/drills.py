@@ -282,7 +282,7 @@ def unanswered_statement(shop: Shop) -> None:
     shop.open()
     shop.sql(
         """CREATE FUNCTION hang() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
-            IF current_setting('lock_timeout') <> '1ms' THEN PERFORM pg_sleep(60); END IF;
+            IF current_query() NOT LIKE '%dry run%' THEN PERFORM pg_sleep(60); END IF;
             RETURN OLD;
         EXCEPTION WHEN query_canceled THEN PERFORM pg_sleep(25); RAISE 'too late';
         END $$;

@@ -1,5 +1,8 @@
 """The outbox's drills with triggers of the application on the table. `drills.py` runs them."""
 
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
 from harness.region import until
 from shop import FAILED, MIGRATED, Shop, messages, same
 
@@ -72,6 +75,13 @@ def deferred_foreign_keys(shop: Shop) -> None:
     same((messages(shop, "orders"), shop.sql("SELECT count(*) FROM archive")), ([1, 2], [(1,)]))
 
 
+def cause_lock_timeout(shop: Shop) -> None:
+    """For the next minute, the reader looks for locked rows before it deletes."""
+    with shop.database.connect() as holder, holder.transaction():
+        holder.execute("LOCK vencejo_outbox")
+        until(lambda: "lock timeout" in shop.log(), "the timeout")
+
+
 def trigger_that_waits(shop: Shop) -> None:
     """The trigger would swallow a lock timeout, and so lose its effect."""
     shop.open()
@@ -84,20 +94,82 @@ def trigger_that_waits(shop: Shop) -> None:
         END $$;
         CREATE TRIGGER tally AFTER DELETE ON vencejo_outbox FOR EACH ROW EXECUTE FUNCTION tally()"""
     )
-    with shop.database.connect() as holder:
-        holder.execute("BEGIN; SELECT FROM sent FOR UPDATE")
-        shop.commit("orders", 1)
-        holder.execute(
-            """DO $$ BEGIN
-                FOR attempt IN 1..3000 LOOP
-                    EXIT WHEN EXISTS (SELECT FROM pg_locks WHERE NOT granted);
-                    PERFORM pg_sleep(0.01);
-                END LOOP;
-            END $$;
-            SELECT pg_sleep(0.7); COMMIT"""
-        )
+
+    def commit_while_the_trigger_must_wait(number: int) -> None:
+        with shop.database.connect() as holder:
+            holder.execute("BEGIN; SELECT FROM sent FOR UPDATE")
+            shop.commit("orders", number)
+            holder.execute(
+                """DO $$ BEGIN
+                    FOR attempt IN 1..1000 LOOP
+                        EXIT WHEN EXISTS (SELECT FROM pg_locks WHERE NOT granted);
+                        PERFORM pg_sleep(0.01);
+                    END LOOP;
+                END $$;
+                SELECT pg_sleep(0.7); COMMIT"""
+            )
+        shop.await_empty()
+        same(shop.sql("SELECT total FROM sent"), [(number,)])
+
+    commit_while_the_trigger_must_wait(1)
+    cause_lock_timeout(shop)
+    commit_while_the_trigger_must_wait(2)
+    same(messages(shop, "orders"), [1, 2])
+
+
+def deferred_trigger_that_waits(shop: Shop) -> None:
+    """Only the first row's trigger needs the lock, and only when its deletion commits."""
+    shop.open()
+    shop.sql(
+        """CREATE TABLE sent AS SELECT 1 AS id, 0 AS total;
+        CREATE FUNCTION tally() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$ BEGIN
+            UPDATE sent SET total = total + 1 WHERE id = OLD.id;
+            RETURN NULL;
+        END $$;
+        CREATE CONSTRAINT TRIGGER tally AFTER DELETE ON vencejo_outbox DEFERRABLE INITIALLY DEFERRED
+            FOR EACH ROW EXECUTE FUNCTION tally()"""
+    )
+    with shop.database.connect() as holder, holder.transaction():
+        holder.execute("SELECT FROM sent FOR UPDATE")
+        shop.commit("orders", 1, 2)
+        shop.await_messages("orders", [1, 2])
+        shop.commit("orders", 3)
+        until(lambda: shop.waiting() == 1, "the other rows to go")
     shop.await_empty()
-    same((messages(shop, "orders"), shop.sql("SELECT total FROM sent")), ([1], [(1,)]))
+    same((messages(shop, "orders"), shop.sql("SELECT total FROM sent")), ([1, 2, 3], [(1,)]))
+
+
+def trigger_on_a_busy_row(shop: Shop) -> None:
+    """Short transactions queue for the lock that the trigger needs, so it is never free."""
+    shop.open()
+    shop.sql(
+        """CREATE TABLE sent AS SELECT 0 AS total;
+        CREATE FUNCTION tally() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$ BEGIN
+            LOCK sent;
+            UPDATE sent SET total = total + 1;
+            RETURN NULL;
+        END $$;
+        CREATE TRIGGER tally AFTER DELETE ON vencejo_outbox FOR EACH ROW EXECUTE FUNCTION tally()"""
+    )
+    cause_lock_timeout(shop)
+    done = threading.Event()
+
+    def keep_busy() -> None:
+        with shop.database.connect() as worker:
+            while not done.is_set():
+                worker.execute("BEGIN; LOCK sent; SELECT pg_sleep(0.01); COMMIT")
+
+    with ThreadPoolExecutor() as pool:
+        try:
+            workers = [pool.submit(keep_busy) for _ in range(4)]
+            until(lambda: len(shop.sql("SELECT FROM pg_locks WHERE NOT granted")) == 3, "the queue")
+            shop.commit("orders", 1, 2, 3)
+            shop.await_empty()
+        finally:
+            done.set()
+    for worker in workers:
+        worker.result()
+    same((messages(shop, "orders"), shop.sql("SELECT total FROM sent")), ([1, 2, 3], [(3,)]))
 
 
 def kept_rows_under_traffic(shop: Shop) -> None:
@@ -124,3 +196,4 @@ def kept_rows_under_traffic(shop: Shop) -> None:
 
 
 DRILLS = [updating_trigger, deferred_trigger, deferred_foreign_keys, trigger_that_waits, kept_rows_under_traffic]
+DRILLS += [deferred_trigger_that_waits, trigger_on_a_busy_row]

@@ -52,7 +52,12 @@ extension RealProcesses {
         }
 
         @Test func `triggers may rely on deferred foreign keys, and wait for locks`() async throws {
-            try await run("deferred_foreign_keys", "trigger_that_waits")
+            try await run(
+                "deferred_foreign_keys",
+                "trigger_that_waits",
+                "deferred_trigger_that_waits",
+                "trigger_on_a_busy_row"
+            )
         }
 
         @Test func `a deletion is repeated under steady traffic`() async throws {
