@@ -59,16 +59,19 @@ package struct OutboxSQL: Sendable {
             \(channel.map(trigger) ?? "DROP TRIGGER IF EXISTS vencejo_notify ON \(table);")
 
             CREATE OR REPLACE FUNCTION \(qualifier)vencejo_publish(channel text, data jsonb) RETURNS void
-            LANGUAGE plpgsql AS \(quoted(publish));\(qualifier.isEmpty ? pinnedSearchPath : "")
+            LANGUAGE plpgsql AS \(quoted(publish));\(qualifier.isEmpty ? qualifyTable : "")
             """
     }
 
-    /// `SET search_path FROM CURRENT` would keep "$user", which is another schema for each caller.
-    private var pinnedSearchPath: String {
+    /// Adds the table's schema to the body of `vencejo_publish`. A `SET search_path` on the function would be shorter,
+    /// but the application's insert triggers would inherit it.
+    private var qualifyTable: String {
+        let name = OutboxSQL.literal(table)
         let body = """
             BEGIN
-                EXECUTE 'ALTER FUNCTION vencejo_publish(text, jsonb) SET search_path = ' || relnamespace::regnamespace
-                    || ', public' FROM pg_class WHERE oid = \(OutboxSQL.literal(table))::regclass;
+                EXECUTE replace(pg_get_functiondef('vencejo_publish(text, jsonb)'::regprocedure),
+                    'INTO ' || \(name), 'INTO ' || relnamespace::regnamespace || '.' || \(name))
+                FROM pg_class WHERE oid = \(name)::regclass;
             END
             """
         return "\n\n-- The function finds its table whatever the caller's search path.\nDO \(quoted(body));"

@@ -172,6 +172,23 @@ def trigger_on_a_busy_row(shop: Shop) -> None:
     same((messages(shop, "orders"), shop.sql("SELECT total FROM sent")), ([1, 2, 3], [(3,)]))
 
 
+def insert_trigger_with_a_search_path(shop: Shop) -> None:
+    """The trigger finds its table through the application's search path, also within `vencejo_publish`."""
+    shop.open()
+    shop.sql(
+        """CREATE SCHEMA app; CREATE TABLE app.seen (id bigint); CREATE TABLE public.seen (id bigint);
+        CREATE FUNCTION see() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+            INSERT INTO seen VALUES (NEW.id);
+            RETURN NULL;
+        END $$;
+        CREATE TRIGGER see AFTER INSERT ON vencejo_outbox FOR EACH ROW EXECUTE FUNCTION see()"""
+    )
+    with shop.database.connect(options="-c search_path=app,public") as application:
+        application.execute("SELECT vencejo_publish('orders', '1')")
+    shop.await_messages("orders", [1])
+    same(shop.sql("SELECT id FROM app.seen"), [(1,)])
+
+
 def kept_rows_under_traffic(shop: Shop) -> None:
     """Each row survives its first deletion. It is deleted again although further rows keep arriving."""
     shop.open()
@@ -196,4 +213,4 @@ def kept_rows_under_traffic(shop: Shop) -> None:
 
 
 DRILLS = [updating_trigger, deferred_trigger, deferred_foreign_keys, trigger_that_waits, kept_rows_under_traffic]
-DRILLS += [deferred_trigger_that_waits, trigger_on_a_busy_row]
+DRILLS += [deferred_trigger_that_waits, trigger_on_a_busy_row, insert_trigger_with_a_search_path]

@@ -51,12 +51,15 @@ extension RealProcesses {
             )
         }
 
-        @Test func `triggers may rely on deferred foreign keys, and wait for locks`() async throws {
+        @Test func `triggers may rely on deferred foreign keys and on the search path, and wait for locks`()
+            async throws
+        {
             try await run(
                 "deferred_foreign_keys",
                 "trigger_that_waits",
                 "deferred_trigger_that_waits",
-                "trigger_on_a_busy_row"
+                "trigger_on_a_busy_row",
+                "insert_trigger_with_a_search_path"
             )
         }
 
