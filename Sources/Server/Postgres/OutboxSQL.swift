@@ -28,10 +28,10 @@ package struct OutboxSQL: Sendable {
             .joined()
     }
 
-    /// The body of a function or a DO block, in dollar quotes that the table's name does not contain.
+    /// The body of a function or a DO block, in dollar quotes that it does not contain.
     private func quoted(_ body: String) -> String {
         var quote = "$$"
-        while table.utf8.firstRange(of: quote.utf8) != nil { quote = "$_" + quote.dropFirst() }
+        while body.utf8.firstRange(of: quote.utf8) != nil { quote = "$_" + quote.dropFirst() }
         return "\(quote)\n\(body) \(quote)"
     }
 
@@ -41,40 +41,48 @@ package struct OutboxSQL: Sendable {
     ///
     /// - Parameter channel: that of the trigger, or nil for none.
     package func schema(channel: String?) -> String {
-        let publish = """
-            BEGIN
-                INSERT INTO \(table) (method, payload)
-                VALUES ('publish', jsonb_build_object('channel', channel, 'data', data));
-            END
-            """
-        return """
-            CREATE TABLE IF NOT EXISTS \(table) (
-                id bigserial PRIMARY KEY,
-                method text NOT NULL,
-                payload jsonb NOT NULL,
-                partition integer NOT NULL DEFAULT 0,
-                created_at timestamptz NOT NULL DEFAULT now()
-            );
+        """
+        CREATE TABLE IF NOT EXISTS \(table) (
+            id bigserial PRIMARY KEY,
+            method text NOT NULL,
+            payload jsonb NOT NULL,
+            partition integer NOT NULL DEFAULT 0,
+            created_at timestamptz NOT NULL DEFAULT now()
+        );
 
-            \(channel.map(trigger) ?? "DROP TRIGGER IF EXISTS vencejo_notify ON \(table);")
+        \(channel.map(trigger) ?? "DROP TRIGGER IF EXISTS vencejo_notify ON \(table);")
 
-            CREATE OR REPLACE FUNCTION \(qualifier)vencejo_publish(channel text, data jsonb) RETURNS void
-            LANGUAGE plpgsql AS \(quoted(publish));\(qualifier.isEmpty ? qualifyTable : "")
-            """
+        \(publishFunction)
+        """
     }
 
-    /// Adds the table's schema to the body of `vencejo_publish`. A `SET search_path` on the function would be shorter,
-    /// but the application's insert triggers would inherit it.
-    private var qualifyTable: String {
-        let name = OutboxSQL.literal(table)
+    /// If the table's name has no schema, the caller's search path decides, and the current schema is the fallback.
+    /// `SET search_path` on the function would override that path, also in the application's insert triggers.
+    private var publishFunction: String {
+        let head = """
+            CREATE OR REPLACE FUNCTION \(qualifier)vencejo_publish(channel text, data jsonb) RETURNS void
+            LANGUAGE plpgsql AS
+            """
+        let row = """
+            (method, payload)
+                        VALUES ('publish', jsonb_build_object('channel', channel, 'data', data));
+            """
+        guard qualifier.isEmpty else { return "\(head) \(quoted("BEGIN\n    INSERT INTO \(table) \(row)\nEND"));" }
         let body = """
             BEGIN
-                EXECUTE replace(pg_get_functiondef('vencejo_publish(text, jsonb)'::regprocedure),
-                    'INTO ' || \(name), 'INTO ' || relnamespace::regnamespace || '.' || \(name))
-                FROM pg_class WHERE oid = \(name)::regclass;
+                IF to_regclass(\(OutboxSQL.literal(table))) IS NOT NULL THEN
+                    INSERT INTO \(table) \(row)
+                ELSE
+                    INSERT INTO THIS_SCHEMA.\(table) \(row)
+                END IF;
             END
             """
-        return "\n\n-- The function finds its table whatever the caller's search path.\nDO \(quoted(body));"
+        let creation = """
+            BEGIN EXECUTE '\(head) ' || quote_literal(replace(\(quoted(body)),
+                'THIS_SCHEMA.', quote_ident(current_schema) || '.'));
+            END
+            """
+        return "-- The function also works if the table is not on the caller's search path.\nDO \(quoted(creation));"
     }
 
     private func trigger(channel: String) -> String {

@@ -189,6 +189,20 @@ def insert_trigger_with_a_search_path(shop: Shop) -> None:
     same(shop.sql("SELECT id FROM app.seen"), [(1,)])
 
 
+def table_of_a_tenant(shop: Shop) -> None:
+    """`vencejo_publish` prefers the table on the caller's search path, and otherwise uses that of its own schema."""
+    schema = shop.run("vencejo", "postgres", "schema")
+    odd = '"it\'s $function$ $$"'
+    shop.sql(f"CREATE SCHEMA {odd}; SET LOCAL search_path = {odd}; {schema}")
+    shop.sql(f"CREATE SCHEMA tenant; CREATE TABLE tenant.vencejo_outbox (LIKE {odd}.vencejo_outbox INCLUDING ALL)")
+    for number, path in enumerate([f"tenant, {odd}", "''"]):
+        shop.sql(f"SET LOCAL search_path = {path}; SELECT {odd}.vencejo_publish('orders', '{number}')")
+    shop.sql(f"ALTER SCHEMA {odd} RENAME TO renamed")
+    shop.sql("SET LOCAL search_path = renamed; SELECT vencejo_publish('orders', '2')")
+    same(shop.sql("SELECT payload->'data' FROM tenant.vencejo_outbox"), [(0,)])
+    same(shop.sql("SELECT payload->'data' FROM renamed.vencejo_outbox ORDER BY id"), [(1,), (2,)])
+
+
 def kept_rows_under_traffic(shop: Shop) -> None:
     """Each row survives its first deletion. It is deleted again although further rows keep arriving."""
     shop.open()
@@ -213,4 +227,4 @@ def kept_rows_under_traffic(shop: Shop) -> None:
 
 
 DRILLS = [updating_trigger, deferred_trigger, deferred_foreign_keys, trigger_that_waits, kept_rows_under_traffic]
-DRILLS += [deferred_trigger_that_waits, trigger_on_a_busy_row, insert_trigger_with_a_search_path]
+DRILLS += [deferred_trigger_that_waits, trigger_on_a_busy_row, insert_trigger_with_a_search_path, table_of_a_tenant]

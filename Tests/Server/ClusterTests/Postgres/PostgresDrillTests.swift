@@ -59,7 +59,8 @@ extension RealProcesses {
                 "trigger_that_waits",
                 "deferred_trigger_that_waits",
                 "trigger_on_a_busy_row",
-                "insert_trigger_with_a_search_path"
+                "insert_trigger_with_a_search_path",
+                "table_of_a_tenant"
             )
         }
 

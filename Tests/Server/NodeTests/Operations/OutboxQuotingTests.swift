@@ -8,7 +8,8 @@ import Testing
     func quoting() {
         #expect(OutboxSQL(table: "My.a\"\u{301};").table == "\"My\".\"a\"\"\u{301};\"")
         #expect(OutboxSQL.literal(#"a'\"#) == #"E'a''\\'"#)
-        #expect(OutboxSQL(table: "a$$").schema(channel: "c").hasSuffix("END $_$;"))
+        #expect(OutboxSQL(table: "s.a$$").schema(channel: "c").hasSuffix("END $_$;"))
+        #expect(OutboxSQL(table: "a$$").schema(channel: "c").hasSuffix("END $__$;"))
     }
 
     @Test func `the spaces that jsonb adds do not count, and those in strings stay`() {
