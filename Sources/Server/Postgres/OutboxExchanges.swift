@@ -35,7 +35,10 @@ package struct OutboxExchanges {
         -> OutboxPage
     {
         let now = MonotonicClock.now()
-        var options = OutboxSQL.Options(isolatesRows: now < isolatesUntil)
+        var options = OutboxSQL.Options(isolatesRows: false)
+        if now < isolatesUntil {
+            options.isolatesRows = try connection.query("SELECT " + OutboxSQL.mayRunBlocks) == [["t"]]
+        }
         // `vencejo doctor` asks for no rows. Its statements carry no reader id, so that readers do not take it for
         // another reader.
         if request.limit > 0 { options.reader = reader }
@@ -48,7 +51,10 @@ package struct OutboxExchanges {
         options.readsSystemColumns = seesSystemColumns == true
         do {
             let page = try read(request, options, connection)
-            if !page.undeleted.isEmpty || page.rows.contains(where: { !$0.key.isReadable }) {
+            // Rows that stay do not prolong the isolation. If their lock is always busy, only a plain DELETE waits
+            // long enough to get it.
+            let isRowKept = !options.isolatesRows && !page.undeleted.isEmpty
+            if isRowKept || page.rows.contains(where: { !$0.key.isReadable }) {
                 isolatesUntil = now + OutboxExchanges.isolation
             }
             return page

@@ -35,6 +35,9 @@ package struct OutboxSQL: Sendable {
         return "\(quote)\n\(body) \(quote)"
     }
 
+    /// A DO block whose variables may have the same names as the application's own columns.
+    private func block(_ body: String) -> String { "DO \(quoted("#variable_conflict use_variable\n" + body));" }
+
     // MARK: Setting up
 
     /// Creates Centrifugo's table and `vencejo_publish`. It may be run again.
@@ -118,6 +121,10 @@ package struct OutboxSQL: Sendable {
         SELECT has_table_privilege('pg_catalog.pg_stat_activity', 'SELECT')
             AND has_function_privilege('pg_catalog.pg_stat_get_activity(int)', 'EXECUTE')
         """
+
+    /// Whether the role may run DO blocks, which `Options.isolatesRows` needs.
+    package static let mayRunBlocks =
+        "EXISTS (SELECT FROM pg_language WHERE lanname = 'plpgsql' AND has_language_privilege(oid, 'USAGE'))"
 
     /// A view has no system columns, and a grant of single columns does not include them.
     var seesSystemColumns: String {
@@ -285,8 +292,8 @@ package struct OutboxSQL: Sendable {
             END
             """
         return """
-            SET LOCAL lock_timeout = '100ms'; DO \(quoted(dryRun));
-            \(OutboxSQL.limitLockWait) DO \(quoted(deletion));
+            SET LOCAL lock_timeout = '100ms'; \(block(dryRun))
+            \(OutboxSQL.limitLockWait) \(block(deletion))
             """
     }
 
@@ -323,7 +330,7 @@ package struct OutboxSQL: Sendable {
                     set_config('vencejo.oversized', oversized::text, true);
             END
             """
-        return "DO \(quoted(body));"
+        return block(body)
     }
 
     /// The first row of the result has only the lowest ID. The read steps from row to row, so that the server stops

@@ -127,6 +127,14 @@ struct PostgresChecks {
                 check(.warning, "is unlogged, so a crash loses the waiting rows", fix: "ALTER TABLE with SET LOGGED")
             ),
             (
+                "NOT " + OutboxSQL.mayRunBlocks,
+                check(
+                    .warning,
+                    "the role may not use PL/pgSQL, so a locked or unreadable row would hold up all others",
+                    fix: "GRANT USAGE ON LANGUAGE plpgsql to the role"
+                )
+            ),
+            (
                 "current_setting('fsync') = 'off'",
                 check(.warning, "fsync is off, so a crash may bring back published rows", fix: "Set fsync = on")
             ),

@@ -153,7 +153,9 @@ def oversized_row(shop: Shop) -> None:
 
 
 def locked_row(shop: Shop) -> None:
+    """The application's own columns have the names of the reader's variables."""
     shop.create_table()
+    shop.sql("ALTER TABLE vencejo_outbox ADD outbox_id int, ADD outbox_ids int, ADD outbox_unlocked int")
     shop.commit("orders", 1, 2)
     with shop.database.connect() as other, other.transaction():
         other.execute("SELECT FROM vencejo_outbox WHERE id = 1 FOR UPDATE")
@@ -415,6 +417,10 @@ def doctor(shop: Shop) -> None:
     shop.commit("orders", 1)
     shop.add_outbox()
     shop.write()
+    expect("ok", "")
+    shop.sql("REVOKE USAGE ON LANGUAGE plpgsql FROM public")
+    expect("warning", "PL/pgSQL")
+    shop.sql("GRANT USAGE ON LANGUAGE plpgsql TO vencejo")
     expect("ok", "")
     shop.sql("ALTER TABLE vencejo_outbox ALTER created_at TYPE timestamp")
     expect("warning", "time zone")

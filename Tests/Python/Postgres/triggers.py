@@ -82,6 +82,16 @@ def cause_lock_timeout(shop: Shop) -> None:
         until(lambda: "lock timeout" in shop.log(), "the timeout")
 
 
+def role_without_plpgsql(shop: Shop) -> None:
+    """The reader cannot look for locked rows, so it goes on with plain deletions."""
+    shop.open()
+    shop.sql("REVOKE USAGE ON LANGUAGE plpgsql FROM public")
+    cause_lock_timeout(shop)
+    shop.commit("orders", 1)
+    shop.await_empty(30)
+    same(messages(shop, "orders"), [1])
+
+
 def trigger_that_waits(shop: Shop) -> None:
     """The trigger would swallow a lock timeout, and so lose its effect."""
     shop.open()
@@ -139,8 +149,8 @@ def deferred_trigger_that_waits(shop: Shop) -> None:
     same((messages(shop, "orders"), shop.sql("SELECT total FROM sent")), ([1, 2, 3], [(1,)]))
 
 
-def trigger_on_a_busy_row(shop: Shop) -> None:
-    """Short transactions queue for the lock that the trigger needs, so it is never free."""
+def trigger_on_a_busy_row(shop: Shop, hold: float = 0.01, within: float = 30) -> None:
+    """Transactions queue for the lock that the trigger needs, so it is never free."""
     shop.open()
     shop.sql(
         """CREATE TABLE sent AS SELECT 0 AS total;
@@ -157,19 +167,24 @@ def trigger_on_a_busy_row(shop: Shop) -> None:
     def keep_busy() -> None:
         with shop.database.connect() as worker:
             while not done.is_set():
-                worker.execute("BEGIN; LOCK sent; SELECT pg_sleep(0.01); COMMIT")
+                worker.execute(f"BEGIN; LOCK sent; SELECT pg_sleep({hold}); COMMIT")
 
     with ThreadPoolExecutor() as pool:
         try:
             workers = [pool.submit(keep_busy) for _ in range(4)]
             until(lambda: len(shop.sql("SELECT FROM pg_locks WHERE NOT granted")) == 3, "the queue")
             shop.commit("orders", 1, 2, 3)
-            shop.await_empty()
+            shop.await_empty(within)
         finally:
             done.set()
     for worker in workers:
         worker.result()
     same((messages(shop, "orders"), shop.sql("SELECT total FROM sent")), ([1, 2, 3], [(3,)]))
+
+
+def trigger_on_a_very_busy_row(shop: Shop) -> None:
+    """The queue is too long for a dry run, so the rows leave once the reader has returned to plain deletions."""
+    trigger_on_a_busy_row(shop, hold=0.2, within=120)
 
 
 def insert_trigger_with_a_search_path(shop: Shop) -> None:
@@ -228,3 +243,4 @@ def kept_rows_under_traffic(shop: Shop) -> None:
 
 DRILLS = [updating_trigger, deferred_trigger, deferred_foreign_keys, trigger_that_waits, kept_rows_under_traffic]
 DRILLS += [deferred_trigger_that_waits, trigger_on_a_busy_row, insert_trigger_with_a_search_path, table_of_a_tenant]
+DRILLS += [role_without_plpgsql, trigger_on_a_very_busy_row]

@@ -64,9 +64,12 @@ extension RealProcesses {
             )
         }
 
-        @Test func `a deletion is repeated under steady traffic`() async throws {
-            try await run("kept_rows_under_traffic")
+        @Test func `a deletion is repeated under steady traffic, and needs no right to run DO blocks`() async throws {
+            try await run("kept_rows_under_traffic", "role_without_plpgsql")
         }
+
+        @Test("a trigger gets a lock for which other transactions keep queuing", .thorough)
+        func busyLock() async throws { try await run("trigger_on_a_very_busy_row") }
 
         @Test func `a migration in the manual's order does not deadlock with the reader`() async throws {
             try await run("migration_with_an_archive")
