@@ -94,7 +94,7 @@ final class RoomOwner: Owner {
     override func configuration() -> [UInt8]? {
         guard !isBegun || state.namespaces != namespaces else { return nil }
         var batch = RoomEntryWriter(timestamp: newestTime)
-        batch.configure(namespaces, epochSeed: context.random.next() | 1)
+        configure(namespaces, in: &batch)
         if isInDoubt {
             outdated = (replica.raft.term, state.epochSeed)
             batch.recover(epochSeed: context.random.next() | 1)
@@ -107,7 +107,16 @@ final class RoomOwner: Owner {
         let wanted = namespaces
         guard acceptsWrites, (configured ?? state.namespaces) != wanted else { return }
         configured = wanted
-        gather { $0.configure(wanted, epochSeed: context.random.next() | 1) }
+        gather { configure(wanted, in: &$0) }
+    }
+
+    /// The format that lets the owner fold a room's earlier messages is adopted in the same entry. In between, a change
+    /// to such a message would be refused as expired.
+    private func configure(_ table: NamespaceTable, in batch: inout RoomEntryWriter) {
+        batch.configure(table, epochSeed: context.random.next() | 1)
+        if table.hasEditableRooms, context.featureLevel >= FeatureLevel.spilledFolds {
+            batch.adopt(format: PartitionFormat.spill)
+        }
     }
 
     override func began() {

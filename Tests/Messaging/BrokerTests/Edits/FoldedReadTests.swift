@@ -210,6 +210,30 @@ private final class FoldingClient {
         #expect(client.pages == expected)
     }
 
+    @Test("a message is never refused as expired while its room becomes editable", arguments: 0...6)
+    func becomingEditable(hops: Int) throws {
+        let cluster = try MiniCluster(nodes: 1, partitions: 1)
+        cluster.run(milliseconds: 2000)
+        let client = FoldingClient(cluster, on: 1)
+        client.post("a")
+        client.wait()
+        var settings = cluster.broker(1).settings.shared
+        settings.namespaces = NamespaceTable([NamespacePolicy(prefix: Array("doc:".utf8), edits: EditRules())])
+        cluster.broker(1).onSettingsReloaded(settings, keyedRooms: client.hub.keyedRooms)
+        cluster.settle(times: hops)
+        client.append("b", to: 1)
+        client.wait()
+        if client.errors == [.refused(.changeRefused(.loading))] {
+            client.append("b", to: 1)
+        } else {
+            #expect(client.errors.isEmpty)
+        }
+        client.wait()
+        client.follow()
+        client.wait()
+        #expect(client.texts == [1: "ab"])
+    }
+
     @Test("changes and folded reads need feature level 5 and an editable namespace", arguments: [UInt16(4), 5])
     func refusals(level: UInt16) throws {
         let client = FoldingClient(try start(level: level), on: 1)
