@@ -210,6 +210,8 @@ package final class Broker {
             replicaCount.tick()
             reporter.updateReadiness()
             for replica in comparison.tick() { replica.markDamaged() }
+        } else if context.isForming {
+            controlAgent.tickAgreement()
         }
         timekeeper.tick()
         ownerships.announceIfDue()

@@ -127,9 +127,8 @@ package struct BrokerSettings: Sendable {
     package var rebalanceInterval = Interval.seconds(2)
     /// A node whose link is younger than this gets a leadership only if no other node can take it.
     package var settleIn = Interval.seconds(3)
-    /// How long a new cluster may take to agree on its feature level. After that, new logs start with their owners'
-    /// clocks.
-    package var formationTimeout = Interval.zero
+    /// Whether gossip reports the feature levels of the other members (`Broker.onNodesSeen`).
+    package var gossips = false
     /// How often loads are measured and reported.
     package var loadInterval = Interval.seconds(1)
     package var loadRule = LoadRule()

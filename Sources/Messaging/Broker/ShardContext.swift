@@ -31,6 +31,8 @@ final class ShardContext {
     /// False until `control` and the records are the cluster's, and not defaults. The hub follows at the next tick,
     /// together with the feature level.
     var knowsCluster: Bool
+    /// True until this node knows that the cluster has formed. See `ClusterFormation`.
+    private(set) var isForming: Bool
     var peers: PeerList
     var links = LinkQueues()
     /// The logs whose tails may be missing on this node's disk, until they have caught up with their leaders.
@@ -86,6 +88,7 @@ final class ShardContext {
         )
         knowsCluster = settings.knowsCluster
         hub.knowsCluster = knowsCluster
+        isForming = settings.lastAgreed == nil
         hub.follow(featureLevel: settings.agreedFeatureLevel)
         random = Xoshiro256(seed: settings.seed)
         run = settings.run ?? RunID(SplitMix64.mix(settings.seed))
@@ -257,6 +260,12 @@ final class ShardContext {
     }
 
     // MARK: The cluster
+
+    /// Owners may serve from now on, so the invalidator cannot wait for the next tick.
+    func endFormation() {
+        isForming = false
+        tickRoomInvalidator()
+    }
 
     /// The feature level that the cluster has agreed on. It never falls, so the last known one counts until the control
     /// group's log has been read again. Otherwise a node that has just started would refuse scripts for a moment.

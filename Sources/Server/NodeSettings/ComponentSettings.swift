@@ -173,10 +173,8 @@ extension BrokerSettings {
         if case let most = configuration.cluster.parallelSyncsPerNode, most > 0 { parallelSyncsPerNode = most }
         syncInterval = configuration.cluster.syncInterval
         transferRate = configuration.cluster.syncRate
-        // Gossip takes some hundred milliseconds to find out which feature level all nodes support.
-        let agreesOnTime = configuration.gossips && configuration.cluster.highestFeatureLevel >= FeatureLevel.pulses
         meetingTime = .seconds(2)
-        formationTimeout = agreesOnTime ? .seconds(1) : .zero
+        gossips = configuration.gossips
         snapshotEntries = UInt64(configuration.log.snapshotEveryEntries)
         tailBytesPerPartition = memory.tailBytes
         foldedBytesPerPartition = configuration.log.foldedCacheSize / configuration.cluster.partitions

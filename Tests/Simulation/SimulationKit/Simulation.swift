@@ -48,7 +48,7 @@ package final class Simulation {
     package var onProgress: () -> Void = {}
     private var handled: UInt64 = 0
 
-    private static let start = Instant(nanoseconds: 1_000_000_000)
+    static let start = Instant(nanoseconds: 1_000_000_000)
 
     package convenience init(_ scenario: Scenario, trace: Trace = Trace()) {
         self.init(scenario, Swarm(scenario), trace: trace)
@@ -156,7 +156,9 @@ package final class Simulation {
 
     package func run() -> SimulationResult {
         for cluster in clusters { cluster.begin() }
-        run(for: .milliseconds(regions == nil ? 400 : 1200))
+        // In some runs, clients and faults meet a cluster that is still forming.
+        let isEarly = SplitMix64.mix(scenario.seed &+ 89) % 4 == 0
+        run(for: .milliseconds(regions != nil ? 1200 : isEarly ? 50 : 400))
         if scenario.has(.idle), random.chance(1, in: 3) { rest() }
         for client in Workload.clients(of: self) { add(client, after: clientRandom.microseconds(0...50_000)) }
         for cluster in clusters { cluster.beginFaults() }

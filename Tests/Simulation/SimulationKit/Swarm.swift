@@ -269,6 +269,7 @@ struct Swarm {
         raft.maxCommittedBytesPerReady = random.pick([1, 500, 1 << 20])
         settings.dataRaft = raft
         settings.controlRaft = raft
+        settings.gossips = true
         settings.raftTick = .milliseconds(20)
         settings.keepalive = .milliseconds(40)
         settings.quiesceAfter = .milliseconds(150)

@@ -54,12 +54,9 @@ final class Timekeeper {
     func expectPause(_ pause: Interval) { expectedPause = pause }
 
     /// An owner serves once the cluster's time is known, or 2 s after its start. Below the feature level that has
-    /// pulses, owners use their own clocks. A new cluster is at that level only for a moment, so an owner whose log has
-    /// no time yet waits for `formationTimeout`.
-    func knowsTime(for owner: Owner) -> Bool {
-        if clock.lead != nil || context.now - context.begunAt > .seconds(2) { return true }
-        guard context.control.isFounded, !sendsPulses else { return false }
-        return owner.newestTime > 0 || context.now - context.begunAt >= context.settings.formationTimeout
+    /// pulses, owners use their own clocks.
+    var knowsTime: Bool {
+        clock.lead != nil || context.now - context.begunAt > .seconds(2) || context.control.isFounded && !sendsPulses
     }
 
     /// Call it before an owner serves: its log can decide between two clocks.

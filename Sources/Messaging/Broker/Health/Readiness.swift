@@ -75,7 +75,7 @@ package struct Readiness {
         return purge.isDue || replica.receiver.isReceiving && context.featureLevel >= FeatureLevel.edits
     }
 
-    /// A new cluster raises its feature level step by step, and its first clients should not get an older behaviour.
+    /// After an upgrade, the feature level rises step by step, and clients should not be sent to an older behaviour.
     private func isLevelRising(_ context: ShardContext) -> Bool {
         let settings = context.settings
         // The first step has to wait until gossip has reported every member's level.

@@ -70,14 +70,15 @@ final class ControlCatchUp {
     /// - A node that has the cluster's state on disk must have applied the committed entries of its own control log.
     /// - If that node's replica is *faulty*, the node admits clients with the state that it has. A faulty replica has
     ///   lost entries or state, and only a leader can repair it.
-    /// - A node without the cluster's state on disk must have caught up with the control leader.
+    /// - A node without the cluster's state on disk must have caught up with the control leader. If the cluster is
+    ///   new, it must also have formed (`ClusterFormation`).
     /// - In all three cases, a new standby must also have received its primary's records.
     private func hasLearnedCluster(_ replica: Replica) -> Bool {
         guard context.control.isFounded, context.control.region?.awaitsFirstRecords != true else { return false }
         if context.settings.isEstablished {
             return replica.isFaulty || replica.raft.appliedIndex == replica.raft.commitIndex
         }
-        return hasLeadersLog(replica)
+        return !context.isForming && hasLeadersLog(replica)
     }
 
     /// Whether this replica has applied everything that the control leader is known to have committed.

@@ -9,6 +9,7 @@ import Raft
 final class ControlAgent {
     let regionPeer: RegionPeer
     private let seen = NodesSeen()
+    private let formation: ClusterFormation
     private let departure: NodeDeparture
     /// Nil unless this node leads the control group.
     private(set) var controlLeader: ControlLeader?
@@ -26,6 +27,7 @@ final class ControlAgent {
         self.memberships = memberships
         self.leaderships = leaderships
         regionPeer = RegionPeer(context, seen: seen)
+        formation = ClusterFormation(context, seen: seen)
         departure = NodeDeparture(context)
     }
 
@@ -33,16 +35,30 @@ final class ControlAgent {
     func roleChanged(_ replica: Replica) {
         controlLeader = nil
         guard replica.raft.role == .leader else { return }
-        let leader = ControlLeader(context, replica, memberships, leaderships, seen: seen, regionPeer: regionPeer)
+        let leader = ControlLeader(
+            context,
+            replica,
+            memberships,
+            leaderships,
+            seen: seen,
+            formation: formation,
+            regionPeer: regionPeer
+        )
         controlLeader = leader
         leader.begin()
     }
 
     func tick() {
-        reportSettings()
-        controlLeader?.tick()
+        tickAgreement()
         expireControlRequests()
         departure.tick()
+    }
+
+    /// The part of `tick` that forms a new cluster. It runs more often then, because clients are waiting.
+    func tickAgreement() {
+        formation.tick()
+        if !formation.awaitsLevel { reportSettings() }
+        controlLeader?.tick()
     }
 
     func noteSeen(_ nodes: [ClusterNode], joining: [NodeID], levels: [NodeID: UInt16]) -> Bool {

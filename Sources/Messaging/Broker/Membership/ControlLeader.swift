@@ -16,18 +16,18 @@ final class ControlLeader {
     private let memberships: MembershipChanges
     private let leaderships: LeadershipTransfers
     private let seen: NodesSeen
+    private let formation: ClusterFormation
     private let regionPeer: RegionPeer
 
     /// Members that are unreachable, and since when.
     private var away: [(node: NodeID, since: Instant)] = []
     /// Nodes whose refusal was already reported.
     private var refused: Set<NodeID> = []
-    private let begunAt: Instant
     /// The settings in each member's configuration file, and when the link came up that they were reported over.
     private var reports: [NodeID: (settings: SharedSettings, link: Instant?)] = [:]
     /// The feature level at which `reported` was last counted.
     private var countedLevel = FeatureLevel.initial
-    private var levelChangedAt = Instant.zero
+    private var levelChangedAt: Instant
     /// The members and then the voters of the last tally, if it changed nothing and no settings have been reported
     /// since.
     private var counted: [NodeID] = []
@@ -45,6 +45,7 @@ final class ControlLeader {
         _ memberships: MembershipChanges,
         _ leaderships: LeadershipTransfers,
         seen: NodesSeen,
+        formation: ClusterFormation,
         regionPeer: RegionPeer
     ) {
         region = RegionLeader(context, replica, peer: regionPeer)
@@ -53,8 +54,9 @@ final class ControlLeader {
         self.memberships = memberships
         self.leaderships = leaderships
         self.seen = seen
+        self.formation = formation
         self.regionPeer = regionPeer
-        begunAt = context.now
+        levelChangedAt = context.now
         // A node that has just started knows only its own clock, which may be ahead.
         nextRemoval = context.now + ControlLeader.removalInterval
     }
@@ -197,8 +199,9 @@ final class ControlLeader {
 
     // MARK: Settings
 
-    /// How long members have to say what is in their files before the first agreement.
-    private static let timeout = Interval.seconds(5)
+    /// How long members have to say what is in their files before the first agreement. Some may first wait in vain
+    /// for a higher level.
+    private static let timeout = ClusterFormation.levelTimeout + .seconds(1)
 
     func ownSettingsChanged() { counted = [] }
 
@@ -215,27 +218,14 @@ final class ControlLeader {
             (countedLevel, levelChangedAt, counted) = (context.featureLevel, now, [])
         }
         let voters = members.filter(hasCurrentReport)
-        guard control.featureLevel >= FeatureLevel.sharedSettings, counted != members + voters else { return false }
+        guard control.featureLevel >= FeatureLevel.sharedSettings, !formation.awaitsLevel, counted != members + voters
+        else { return false }
         reports = reports.filter { members.contains($0.key) }
         var reported = reports.filter { voters.contains($0.key) }.mapValues(\.settings)
         let own = context.own.limited(to: countedLevel)
         reported[settings.node] = own
-        if control.agreed == nil, now - begunAt < ControlLeader.timeout,
-            !members.allSatisfy({ reported[$0] != nil || !context.isReachable($0) })
-        {
-            return false
-        }
-        // A new cluster passes through levels at which members report their categories without invalidation rules, and
-        // no editable namespaces. Counting those reports would turn these off until the next ones arrive.
-        func mayBeDecidedTooEarly(_ setting: KeyPath<SharedSettings, some Equatable>) -> Bool {
-            func isEarly(_ report: SharedSettings) -> Bool {
-                report[keyPath: setting] == report.limited(to: FeatureLevel.sharedSettings)[keyPath: setting]
-            }
-            let supporters = reported.values.count { $0[keyPath: setting] == own[keyPath: setting] }
-            return !isEarly(own) && 2 * supporters <= members.count && reported.values.contains(where: isEarly)
-        }
         if control.agreed == nil, now - levelChangedAt < ControlLeader.timeout,
-            mayBeDecidedTooEarly(\.keyCategories) || mayBeDecidedTooEarly(\.namespaces)
+            !members.allSatisfy({ reported[$0] != nil || !context.isReachable($0) })
         {
             return false
         }

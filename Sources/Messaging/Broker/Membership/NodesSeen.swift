@@ -16,10 +16,17 @@ final class NodesSeen {
     func featureLevel(of id: NodeID) -> UInt16 { levels[id] ?? 0 }
 
     /// Returns the highest feature level that all members support and the configuration allows.
-    func supportedLevel(in context: ShardContext) -> UInt16 {
+    func supportedLevel(in context: ShardContext) -> UInt16 { commonLevel(in: context, unreported: 0) }
+
+    /// Like `supportedLevel`, but a member whose level gossip has yet to report may support any.
+    func expectedLevel(in context: ShardContext) -> UInt16 {
+        commonLevel(in: context, unreported: context.settings.gossips ? .max : 0)
+    }
+
+    private func commonLevel(in context: ShardContext, unreported: UInt16) -> UInt16 {
         var level = min(context.settings.featureLevel, context.settings.highestFeatureLevel)
         for member in context.control.members where member.id != context.settings.node {
-            level = min(level, featureLevel(of: member.id))
+            level = min(level, levels[member.id] ?? unreported)
         }
         return max(level, context.control.featureLevel)
     }

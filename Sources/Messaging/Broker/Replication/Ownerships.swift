@@ -56,11 +56,11 @@ final class Ownerships {
 
     /// Starts to serve a partition. Called when the leader has applied the first entry of its own term.
     func beginServing(_ replica: Replica, _ owner: Owner) {
-        guard timekeeper.knowsTime(for: owner) else {
-            replica.awaitsTimeIn = replica.raft.term
+        guard mayServe(owner) else {
+            replica.waitsToServeIn = replica.raft.term
             return
         }
-        replica.awaitsTimeIn = 0
+        replica.waitsToServeIn = 0
         timekeeper.compare(with: owner)
         guard owner.begin() else { return }
         let relay = context.relays[owner.partition]
@@ -86,11 +86,17 @@ final class Ownerships {
         relay?.note(context.settings.node, term: owner.term)
     }
 
-    /// Retries `beginServing` for a leader that was only waiting for the cluster's time.
-    func serveIfTimeIsKnown(_ replica: Replica, _ owner: Owner) {
-        if replica.awaitsTimeIn == replica.raft.term, replica.raft.role == .leader, timekeeper.knowsTime(for: owner) {
+    /// Retries `beginServing` for a leader that was only waiting for `mayServe`.
+    func serveIfWaitIsOver(_ replica: Replica, _ owner: Owner) {
+        if replica.waitsToServeIn == replica.raft.term, replica.raft.role == .leader, mayServe(owner) {
             beginServing(replica, owner)
         }
+    }
+
+    /// An owner needs the cluster's time, level and settings. It cannot rely on its clients' nodes having waited for
+    /// them, because its own node may learn them later. Only a restarted member may go on with what its log says.
+    private func mayServe(_ owner: Owner) -> Bool {
+        timekeeper.knowsTime && (!context.isForming || context.settings.isEstablished && owner.historySeed != 0)
     }
 
     // MARK: Announcements

@@ -103,7 +103,7 @@ final class RaftDriver {
         replica.receiver.tick()
         guard let owner = replica.owner else { return }
         replica.watchReplay()
-        ownerships.serveIfTimeIsKnown(replica, owner)
+        ownerships.serveIfWaitIsOver(replica, owner)
         if owner.isServing { owner.tickRelays() }
         owner.housekeep()
         if owner.hasQueued || replica.withRaft({ $0.isThrottled }) { replica.scheduleWork() }

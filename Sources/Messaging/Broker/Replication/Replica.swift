@@ -32,8 +32,8 @@ final class Replica {
     private(set) var purge: LogPurge?
     /// Nil for the control group, and in a cluster without a second region.
     var region: RegionPartition?
-    /// The term in which this leader waits for the cluster's time before it serves.
-    var awaitsTimeIn: Term = 0
+    /// The term in which this leader waits for the cluster's time or its formation before it serves.
+    var waitsToServeIn: Term = 0
     /// The state of a snapshot that storage has installed and Raft has not accepted yet.
     var installed: Installed?
 

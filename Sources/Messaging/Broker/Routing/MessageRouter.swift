@@ -225,6 +225,7 @@ final class MessageRouter {
         case .subscribers(let partition, let changes): context.relays[keys: partition]?.note(changes)
         case .control(let bytes): controlFollower.adopt(encoded: bytes)
         case .clusterIsKnown: context.knowsCluster = true
+        case .clusterHasFormed: context.endFormation()
         case .wasAway: controlCatchUp.beginSurvey()
         case .recordsAreCurrent(let time): context.absence.recordsAreCurrent(asOf: time)
         case .loads(let shard, let loads, let rooms): load.record(loads, busiest: rooms, of: shard)

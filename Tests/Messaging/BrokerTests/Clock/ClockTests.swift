@@ -268,7 +268,7 @@ import Testing
 
     @Test("what is written in the first moment of a new cluster has the cluster's time, whoever owns it")
     func formation() throws {
-        let cluster = try MiniCluster(partitions: 8) { $0.formationTimeout = .seconds(1) }
+        let cluster = try MiniCluster(partitions: 8) { $0.gossips = true }
         cluster.ahead[NodeID(2)] = Self.hour
         let clients = (1...3).map { MiniClient(cluster, on: $0) }
         for round in 0..<100 {

@@ -54,6 +54,7 @@ final class Connection {
             node.cluster.sometimes.note(.refusedAsUnknown)
             return breakOff()
         }
+        if session == nil { checkFormation(broker) }
         guard let session = session ?? broker.hub.openSession() else {
             return node.cluster.fail("no session left on node \(node.id)")
         }
@@ -61,6 +62,20 @@ final class Connection {
         while node.sessions[shard].count <= Int(session.slot) { node.sessions[shard].append(nil) }
         node.sessions[shard][Int(session.slot)] = self
         request(broker, session)
+    }
+
+    /// A primary's node that has never restarted admits clients only at the founders' level, and with agreed settings.
+    /// A fault can make it give up waiting for the level, but only after some seconds.
+    private func checkFormation(_ broker: Broker) {
+        guard node.life == 1, !broker.settings.region.startsAsStandby, node.cluster.now - Simulation.start < .seconds(4)
+        else {
+            return
+        }
+        let level = broker.featureLevel
+        if level < node.cluster.swarm.firstLevel || level >= FeatureLevel.sharedSettings && broker.control.agreed == nil
+        {
+            node.cluster.fail("node \(node.id) admits a client at level \(level), before the cluster has formed")
+        }
     }
 
     func breakOff() {

@@ -1,0 +1,44 @@
+import PeerProtocol
+import Primitives
+
+/// Finds out when a new cluster has *formed*: its feature level has stopped rising, and it has agreed on its settings.
+/// It runs on shard 0, and tells all shards (`ShardContext.isForming`).
+///
+/// Every cluster starts at level 1, with each node following its own file. A request at that time would be treated as
+/// by the oldest release: a write would invalidate no cached key, for example. So a new node admits no client and
+/// serves no partition before the cluster has formed.
+final class ClusterFormation {
+    /// How long the next level may take. It never comes if a member is down, or the leader's file pins a lower level.
+    static let levelTimeout = Interval.seconds(4)
+
+    private let context: ShardContext
+    private let seen: NodesSeen
+    /// The feature level, and when this node learned of it. Nil until the cluster is founded.
+    private var reached: (level: UInt16, at: Instant)?
+
+    init(_ context: ShardContext, seen: NodesSeen) {
+        self.context = context
+        self.seen = seen
+    }
+
+    /// True while the first agreement on settings has to wait for a higher level. Lower levels leave out some settings
+    /// (`SharedSettings.limited`), so agreeing at one of them would turn those off.
+    var awaitsLevel: Bool {
+        guard let reached else { return true }
+        return context.control.agreed == nil && reached.level < seen.expectedLevel(in: context)
+            && context.now - reached.at < ClusterFormation.levelTimeout
+    }
+
+    func tick() {
+        guard context.settings.shard == 0, context.control.isFounded else { return }
+        if reached?.level != context.control.featureLevel { reached = (context.control.featureLevel, context.now) }
+        guard context.isForming, hasFormed else { return }
+        for shard in 0..<context.settings.shards { context.post(.clusterHasFormed, to: shard) }
+    }
+
+    /// A standby need not wait, because it only copies its primary's logs.
+    private var hasFormed: Bool {
+        context.control.agreed != nil || !context.acceptsWrites
+            || context.control.featureLevel < FeatureLevel.sharedSettings && !awaitsLevel
+    }
+}

@@ -1,0 +1,132 @@
+import Keys
+import Primitives
+import Raft
+import TestKit
+import Testing
+
+@testable import Broker
+
+/// What the very first clients of a cluster get.
+@Suite(.ownThread(nice: 5)) struct FormationTests {
+    private static let newest = [1: FeatureLevel.newest, 2: FeatureLevel.newest, 3: FeatureLevel.newest]
+    private static let profiles = KeyCategory(
+        name: "profiles",
+        prefix: Array("profile:".utf8),
+        timeToLive: 600_000,
+        maxTimeToLive: 0,
+        spread: 0,
+        rules: InvalidationRules(dependencies: ["user:{id}"], rooms: ["be:{id}"])
+    )
+
+    /// Returns a cluster that has been founded, but has heard nothing from gossip.
+    private func found(oddFile: Int = 0, adjust: (inout BrokerSettings) -> Void = { _ in }) throws -> MiniCluster {
+        let cluster = try MiniCluster(partitions: 2) {
+            $0.gossips = true
+            $0.keyPartitions = 1
+            if $0.node != NodeID(UInt64(oddFile)) { $0.keyCategories = KeyCategories([Self.profiles]) }
+            adjust(&$0)
+        }
+        for _ in 0..<500 where !(1...3).allSatisfy(cluster.hasPlaced) { cluster.run(milliseconds: 10) }
+        return cluster
+    }
+
+    /// Returns a client of the first node that admits one, and the milliseconds that it has waited.
+    private func firstClient(of cluster: MiniCluster) throws -> (client: MiniClient, waited: Int) {
+        func admitting() -> Int? { cluster.brokers.filter(\.value.knowsCluster).keys.min().map { Int($0.rawValue) } }
+        var waited = 0
+        while admitting() == nil, waited < 10_000 {
+            cluster.run(milliseconds: 10)
+            waited += 10
+        }
+        return (MiniClient(cluster, on: try #require(admitting())), waited)
+    }
+
+    private func reply(to line: String, _ client: MiniClient) -> String {
+        let command = client.execute(line)
+        for _ in 0..<200 where client.keys[command] == nil {
+            client.cluster.run(milliseconds: 10)
+            MiniClient.deliver(client.cluster, [client])
+        }
+        return client.reply(command)
+    }
+
+    @Test("the first client's writes follow the majority's categories and rules", arguments: 0...3, [0, 1500])
+    func firstWrites(oddFile: Int, gossipDelay: Int) throws {
+        let cluster = try found(oddFile: oddFile)
+        cluster.run(milliseconds: gossipDelay)
+        cluster.announceLevels(Self.newest)
+        let (client, waited) = try firstClient(of: cluster)
+        #expect(waited < 500)
+        #expect(cluster.broker(client.number).hub.supportsEdits)
+        let replies = ["INCR profile:1", "TTL profile:1", "INCR user:1", "EXISTS profile:1"].map {
+            reply(to: $0, client)
+        }
+        expectSame(replies, [":1\r\n", ":600\r\n", ":1\r\n", ":0\r\n"])
+        cluster.run(milliseconds: 1000)
+        #expect(cluster.broker(1).control.agreed?.revision == 1, "the first agreement needed no correction")
+    }
+
+    @Test("an owner that learns the settings after the client's node does not serve with its own file")
+    func lateOwner() throws {
+        let trial = try found()
+        trial.run(milliseconds: 1000)
+        let keys = GroupID(partition: PartitionID(2))
+        let owner = try #require((1...3).first { trial.broker($0).raftNode(keys)?.role == .leader })
+        let cluster = try found(oddFile: owner)
+        cluster.run(milliseconds: 1000)
+        try #require(cluster.broker(owner).raftNode(keys)?.role == .leader && cluster.controlLeader != owner)
+        var isLate = true
+        cluster.isLost = { _, to, message in
+            guard case .raft(.control, _) = message, to == NodeID(UInt64(owner)) else { return false }
+            return isLate && cluster.broker(owner).featureLevel == FeatureLevel.newest
+        }
+        cluster.announceLevels(Self.newest)
+        let client = try firstClient(of: cluster).client
+        let write = client.execute("INCR profile:1")
+        cluster.run(milliseconds: 100)
+        try #require(cluster.broker(owner).control.agreed == nil)
+        isLate = false
+        expectSame([reply(to: "TTL profile:1", client), client.reply(write)], [":600\r\n", ":1\r\n"])
+    }
+
+    @Test("a level that is pinned, or that an old node holds back, is not waited for", arguments: UInt16(1)...5)
+    func lowLevel(level: UInt16) throws {
+        let pinned = try found { $0.highestFeatureLevel = level }
+        pinned.announceLevels(Self.newest)
+        let mixed = try found { if $0.node == NodeID(3) { $0.featureLevel = level } }
+        mixed.announceLevels(Self.newest.merging([3: level]) { $1 })
+        for cluster in [pinned, mixed] {
+            let (client, waited) = try firstClient(of: cluster)
+            #expect(waited < 500 && cluster.broker(client.number).featureLevel == level)
+            expectSame(reply(to: "INCR a", client), ":1\r\n")
+        }
+    }
+
+    @Test("without gossip, the level cannot rise and is not waited for")
+    func withoutGossip() throws {
+        #expect(try firstClient(of: found { $0.gossips = false }).waited < 100)
+    }
+
+    @Test("a member that dies before it has reported its level delays the start by a few seconds")
+    func lostMember() throws {
+        let cluster = try found()
+        cluster.kill(3)
+        cluster.announceLevels([1: FeatureLevel.newest, 2: FeatureLevel.newest])
+        let (client, waited) = try firstClient(of: cluster)
+        #expect((3500...5000).contains(waited))
+        expectSame(reply(to: "INCR a", client), ":1\r\n")
+    }
+
+    @Test("if only the leader's file pins the level, the first agreement still follows the majority")
+    func pinnedLeader() throws {
+        let leader = try #require(found().controlLeader)
+        let cluster = try found(oddFile: leader) {
+            if $0.node == NodeID(UInt64(leader)) { $0.highestFeatureLevel = FeatureLevel.cacheInvalidation }
+        }
+        try #require(cluster.controlLeader == leader)
+        cluster.announceLevels(Self.newest)
+        let client = try firstClient(of: cluster).client
+        let agreed = try #require(cluster.broker(client.number).control.agreed)
+        #expect(agreed.revision == 1 && agreed.settings.keyCategories == KeyCategories([Self.profiles]))
+    }
+}
