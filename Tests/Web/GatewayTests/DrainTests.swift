@@ -256,6 +256,19 @@ struct DrainTests {
         await node.stop()
     }
 
+    @Test("a connection that came just before the node knew its cluster is not told of a limit")
+    func earlyConnection() async throws {
+        let node = try await TestNode.start()
+        await node.onLoop { broker, _ in broker.knowsCluster = false }
+        let client = try RawClient(port: node.port)
+        #expect(await node.eventually { _, edge in edge.metrics.activeConnections == 1 })
+        await node.onLoop { broker, _ in broker.knowsCluster = true }
+        client.send("GET /streams/a HTTP/1.1\r\nHost: x\r\n\r\n")
+        let answer = client.response()
+        #expect(answer.status == 503 && answer.body.contains("waiting for the state of its cluster"))
+        await node.stop()
+    }
+
     @Test("a request waits while the node catches up with its cluster, and is then answered")
     func deferred() async throws {
         let node = try await TestNode.start()

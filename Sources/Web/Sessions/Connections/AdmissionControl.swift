@@ -31,6 +31,8 @@ final class AdmissionControl {
     private(set) var passing = 0
     /// The state of the upgrade rate limit, if it is not shared with other shards.
     private var upgradesFullAt: UInt64 = 0
+    /// When the last connection arrived before the node knew its cluster. Its request may be read after that.
+    private var lastEarlyAt: Instant?
 
     init(context: EdgeContext) {
         self.context = context
@@ -41,10 +43,11 @@ final class AdmissionControl {
     var admittedOnShard: Int { admitted.ofShard }
     var isFull: Bool { admitted.ofNode >= context.configuration.maxConnections }
 
-    /// Why the node takes no new clients at the moment, although it has capacity.
-    var unavailability: String? {
+    /// Why the node does not serve a connection that it accepted at `time`, although it has capacity.
+    func unavailability(acceptedAt time: Instant) -> String? {
         if isDraining { return "the node is draining" }
-        return context.broker.knowsCluster ? nil : "the node is waiting for the state of its cluster"
+        let isEarly = !context.broker.knowsCluster || lastEarlyAt.map { time <= $0 } == true
+        return isEarly ? "the node is waiting for the state of its cluster" : nil
     }
 
     /// Returns false if the node's remaining connections are reserved for other roles.
@@ -61,11 +64,12 @@ final class AdmissionControl {
     /// response. See `ClientEdge.accept` for the flags.
     func admit(_ stream: any ByteStreamOutput, isShort: Bool, isLast: Bool) -> ClientConnection.Admission? {
         guard !isStopping else { return nil }
+        if !context.broker.knowsCluster { lastEarlyAt = context.now }
         let admission = decide(isShort: isShort)
         // Refused clients get an answer with the reason, up to a limit of such connections.
         if admission == .refused, isLast || !refused.increment(upTo: AdmissionControl.refusedMax) {
             context.metrics.refusedByStatus[HTTPStatus.serviceUnavailable.rawValue, default: 0] += 1
-            if unavailability == nil {
+            if unavailability(acceptedAt: context.now) == nil {
                 context.recordRefusal(
                     .limit,
                     "the node has no capacity for more connections",

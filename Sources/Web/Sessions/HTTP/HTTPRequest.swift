@@ -189,11 +189,12 @@ final class HTTPRequest {
     }
 
     func refuseAdmission() {
+        let unavailability = edge.admission.unavailability(acceptedAt: connection.acceptedAt)
         refuse(
             .serviceUnavailable,
-            edge.admission.unavailability ?? "the node is at its limit of connections, or of new ones per second",
+            unavailability ?? "the node is at its limit of connections, or of new ones per second",
             headers: [("Retry-After", String(edge.admission.retryAfter()))],
-            as: edge.admission.unavailability == nil ? .limit : nil
+            as: unavailability == nil ? .limit : nil
         )
     }
 
