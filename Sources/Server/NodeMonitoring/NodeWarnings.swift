@@ -103,6 +103,37 @@ package enum NodeWarnings {
         ]
     }
 
+    /// Says which members hold the feature level back, and which key categories have no effect at that level.
+    ///
+    /// - Parameter members: the other members' names, and the levels that gossip has reported for them.
+    package static func lowLevel(
+        _ level: UInt16,
+        _ configuration: ClusterConfiguration,
+        members: [(name: String, level: UInt16?)]
+    ) -> [String] {
+        var warnings: [String] = []
+        let wanted = min(Int(FeatureLevel.newest), configuration.cluster.highestFeatureLevel)
+        let behind = members.filter { $0.level ?? 0 <= level }
+        if configuration.gossips, level < wanted, !behind.isEmpty {
+            let reasons = behind.map {
+                "\($0.name) \($0.level == nil ? "has not been heard by gossip" : "needs an upgrade")"
+            }
+            warnings.append("the feature level stays at \(level): \(reasons.sorted().joined(separator: ", "))")
+        }
+        let categories = configuration.keyCategories
+        let hasRules = categories.contains { !$0.dependencies.isEmpty || !$0.rooms.isEmpty }
+        let needed = hasRules ? FeatureLevel.cacheInvalidation : FeatureLevel.keyCategories
+        if !categories.isEmpty, level < needed {
+            let unused =
+                level < FeatureLevel.keyCategories ? "key categories" : "the invalidation rules of key categories"
+            warnings.append(
+                "\(unused) have no effect at feature level \(level). This file needs level \(needed): see "
+                    + "docs/operations/restarts.md#feature-levels"
+            )
+        }
+        return warnings
+    }
+
     /// A sentence for each peer that the node `name` cannot reach.
     package static func unreachablePeers(_ links: [LinkStatistics], at name: String) -> [String] {
         links.compactMap { link in

@@ -68,6 +68,21 @@ import Tokens
         #expect(settings == ["tls.client_ca", "auth.token_keys", "region.tls_key"])
     }
 
+    @Test func `a low feature level is explained, unless it is wanted and costs nothing`() throws {
+        func warnings(at level: UInt16, _ text: String = "") throws -> [String] {
+            let members: [(name: String, level: UInt16?)] = [("n2", FeatureLevel.newest), ("n3", level)]
+            return NodeWarnings.lowLevel(level, try scene.configuration(text), members: members)
+        }
+        #expect(try warnings(at: 5) == ["the feature level stays at 5: n3 needs an upgrade"])
+        #expect(try warnings(at: FeatureLevel.newest).isEmpty)
+        #expect(try warnings(at: 1, "gossip.enabled = false\ncluster.replication_factor = 1").isEmpty)
+        let pinned = "cluster.highest_feature_level = 3\n"
+        #expect(try warnings(at: 3, pinned + "key_category = [{ prefix = 'p:', ttl = '1m' }]").isEmpty)
+        let rules = "key_category = [{ prefix = 'p:', invalidated_by = ['releases'] }]"
+        #expect(try warnings(at: 3, pinned + rules).map { $0.hasPrefix("the invalidation rules") } == [true])
+        #expect(try warnings(at: 4, "cluster.highest_feature_level = 4\n" + rules).isEmpty)
+    }
+
     @Test func `each shared setting that differs is named with both values, unless it may be a secret`() async throws {
         let text = """
             keys = { max_memory = '2MiB', max_memory_policy = 'allkeys-lru', ack = 'owner' }
