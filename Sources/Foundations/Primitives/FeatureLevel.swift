@@ -163,4 +163,6 @@ package enum FeatureLevel {
     @inlinable package static var forwardingLimit: UInt16 { 6 }
     /// Revocations do not count against the size of the cluster's records, and a standby copies only those that differ.
     @inlinable package static var manyRevocations: UInt16 { 6 }
+    /// A node's handshakes say that it supports this level, so that founders know it before they gossip.
+    @inlinable package static var introducedLevels: UInt16 { 6 }
 }

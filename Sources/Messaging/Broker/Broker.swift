@@ -210,7 +210,7 @@ package final class Broker {
             replicaCount.tick()
             reporter.updateReadiness()
             for replica in comparison.tick() { replica.markDamaged() }
-        } else if context.isForming {
+        } else if context.isForming, !settings.isEstablished {
             controlAgent.tickAgreement()
         }
         timekeeper.tick()

@@ -8,8 +8,12 @@ import Primitives
 /// by the oldest release: a write would invalidate no cached key, for example. So a new node admits no client and
 /// serves no partition before the cluster has formed.
 final class ClusterFormation {
-    /// How long the next level may take. It never comes if a member is down, or the leader's file pins a lower level.
+    /// How long the next level may take. It never comes if a member's level is unknown, or if only the leader's file
+    /// pins the level.
     static let levelTimeout = Interval.seconds(4)
+    /// How long gossip is waited for, which also brings the members' ports and weights. A founder that is silent for so
+    /// long counts with the level that it gave when the founders met.
+    private static let gossipTimeout = Interval.seconds(1)
 
     private let context: ShardContext
     private let seen: NodesSeen
@@ -32,7 +36,11 @@ final class ClusterFormation {
     func tick() {
         guard context.settings.shard == 0, context.control.isFounded else { return }
         if reached?.level != context.control.featureLevel { reached = (context.control.featureLevel, context.now) }
-        guard context.isForming, hasFormed else { return }
+        guard context.isForming else { return }
+        if let reached, context.settings.gossips, context.now - reached.at >= ClusterFormation.gossipTimeout {
+            seen.assume(context.settings.founderLevels)
+        }
+        guard hasFormed else { return }
         for shard in 0..<context.settings.shards { context.post(.clusterHasFormed, to: shard) }
     }
 

@@ -22,6 +22,8 @@ package struct Introduction: Equatable, Sendable {
     package var isAsking: Bool
     /// 48 bits of the cluster's id, or 0 if the node knows none.
     package var cluster: UInt64
+    /// The node gossips, and supports `FeatureLevel.introducedLevels`. The field has no room for a number.
+    package var vouchesForLevel = false
 
     package init(standing: Standing, isAsking: Bool = false, cluster: ClusterID? = nil) {
         self.standing = standing
@@ -30,14 +32,20 @@ package struct Introduction: Equatable, Sendable {
     }
 
     package static let askingBit: UInt64 = 1 << 8
+    /// The mesh uses the bits in between.
+    private static let levelBit: UInt64 = 1 << 14
 
     package init(bits: UInt64) {
         standing = Standing(rawValue: UInt8(truncatingIfNeeded: bits)) ?? .unknown
         isAsking = bits & Introduction.askingBit != 0
+        vouchesForLevel = bits & Introduction.levelBit != 0
         cluster = bits >> 16
     }
 
-    package var bits: UInt64 { UInt64(standing.rawValue) | (isAsking ? Introduction.askingBit : 0) | cluster << 16 }
+    package var bits: UInt64 {
+        let flags = (isAsking ? Introduction.askingBit : 0) | (vouchesForLevel ? Introduction.levelBit : 0)
+        return UInt64(standing.rawValue) | flags | cluster << 16
+    }
 
     /// True if both belong to clusters, and to different ones.
     package func isForeign(to other: Introduction) -> Bool {
@@ -210,6 +218,11 @@ package struct ClusterSearch: Sendable {
             let missing = listed.filter { name in !met.values.contains { $0.name == name } }
             return missing.isEmpty ? .enter : .wait(missing)
         }
+    }
+
+    /// The feature levels that the nodes met so far support at least, as far as they have said so.
+    package var featureLevels: [NodeID: UInt16] {
+        met.compactMapValues { $0.introduction.vouchesForLevel ? FeatureLevel.introducedLevels : nil }
     }
 
     private func isMoveUndisputed(at now: Instant) -> Bool {

@@ -244,10 +244,11 @@ final class ControlLeader {
         return reports[node]?.link == peer.upSince
     }
 
-    /// Members whose weight is not that of their file, or whose file is not known.
+    /// Members whose weight is not that of their file, or whose file is not known, unless the cluster is new.
     private var membersWithOtherWeights: [NodeID] {
-        control.members.filter { member in
-            !seen.nodes.contains { $0.id == member.id && $0.weight == member.weight }
+        let isNew = context.isForming && !settings.isEstablished
+        return control.members.filter { member in
+            seen.nodes.first { $0.id == member.id }.map { $0.weight != member.weight } ?? !isNew
         }.map(\.id)
     }
 

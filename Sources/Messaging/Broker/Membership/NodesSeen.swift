@@ -31,6 +31,9 @@ final class NodesSeen {
         return max(level, context.control.featureLevel)
     }
 
+    /// Takes the levels of nodes that gossip has not reported.
+    func assume(_ assumed: [NodeID: UInt16]) { levels.merge(assumed) { reported, _ in reported } }
+
     /// Takes what gossip sees at the moment. Members that are away keep the level that they last reported.
     /// Returns true if anything has changed.
     func update(

@@ -26,6 +26,7 @@ final class Bootstrap: @unchecked Sendable {
     private var own: Introduction
     /// This node's name.
     private let name: String
+    private let gossips: Bool
     /// The search has ended, and the brokers are made from what it has found.
     private var hasEntered = false
     /// Why the process is about to exit.
@@ -40,13 +41,14 @@ final class Bootstrap: @unchecked Sendable {
 
     private static let keptMax = 1024
 
-    init(search: ClusterSearch, _ storage: NodeStorage, name: String, _ logger: Logger) {
+    init(search: ClusterSearch, _ storage: NodeStorage, name: String, gossips: Bool, _ logger: Logger) {
         self.search = search
         self.storage = storage
         self.logger = logger
         members = storage.members
         own = search.introduction
         self.name = name
+        self.gossips = gossips
     }
 
     /// Returns why a node is refused although it knows the secret, or nil if it is accepted.
@@ -71,8 +73,12 @@ final class Bootstrap: @unchecked Sendable {
     /// From now on, only members of the cluster are accepted.
     func admit(_ members: MemberList) { self.members = members }
 
-    /// What this node says about itself from now on.
-    func introduce(_ introduction: Introduction) { own = introduction }
+    /// What this node says about itself from now on. Returns the bits for its handshakes.
+    func introduce(_ introduction: Introduction) -> UInt64 {
+        own = introduction
+        own.vouchesForLevel = gossips
+        return own.bits
+    }
 
     func receive(_ event: MeshEvent) {
         switch event {

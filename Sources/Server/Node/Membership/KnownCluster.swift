@@ -14,6 +14,8 @@ struct KnownCluster: Sendable {
     let nodes: [ClusterNode]
     /// The first voters of the control group.
     let voters: [NodeID]
+    /// See `BrokerSettings.founderLevels`.
+    let founderLevels: [NodeID: UInt16]
     let isJoining: Bool
     /// A notice for operators if the directory was cloned or restored.
     let restoreNotice: String?
@@ -28,9 +30,9 @@ struct KnownCluster: Sendable {
         if let evidence = storage.verdict.evidence, !directory.isMoved {
             setup.logger.warning("\(restored(storage, evidence.description))")
         }
-        let (founders, loss) = try await mesh?.search(setup, storage) ?? (nil, nil)
+        let found = try await mesh?.search(setup, storage) ?? NodeMesh.Findings()
         let notice: String?
-        switch storage.verdict.admission(reportedLoss: loss, isMoved: directory.isMoved) {
+        switch storage.verdict.admission(reportedLoss: found.loss, isMoved: directory.isMoved) {
         case .original: notice = nil
         case .moved:
             let text = "an operator has declared \(directory.path) moved: it counts as the original"
@@ -43,7 +45,7 @@ struct KnownCluster: Sendable {
         try await storage.adopt()
         if let warning = directory.warning { setup.logger.warning("\(warning)") }
         if members == nil, !setup.joinsIfEmpty {
-            let formed = Formation(founders ?? [setup.own.id: storage.identity.node], order: listed.map(\.id))
+            let formed = Formation(found.founders ?? [setup.own.id: storage.identity.node], order: listed.map(\.id))
             let list = MemberList(nodes: self.founders(formed, nil, listed))
             try await storage.save(formed, list)
             (formation, members) = (formed, list)
@@ -56,6 +58,7 @@ struct KnownCluster: Sendable {
                 ClusterNode(setup.own, storage.identity.node)
             ],
             voters: (formation?.expected ?? []).prefix(Broker.controlVotersMax).compactMap { formation?.members[$0] },
+            founderLevels: found.founderLevels,
             isJoining: formation == nil,
             restoreNotice: notice
         )

@@ -39,7 +39,7 @@ final class NodeMesh: Sendable {
         let configuration = setup.configuration
         let own = setup.own
         let search = ClusterSearch(setup, storage, now: MonotonicClock.now())
-        let bootstrap = Bootstrap(search: search, storage, name: own.id, setup.logger)
+        let bootstrap = Bootstrap(search: search, storage, name: own.id, gossips: configuration.gossips, setup.logger)
         var settings = try MeshSettings(
             configuration.mesh,
             keepalive: configuration.liveness.keepalive,
@@ -57,7 +57,7 @@ final class NodeMesh: Sendable {
                 incarnation: storage.watermarks.incarnation,
                 secret: Array(configuration.cluster.secret.text.utf8),
                 secondarySecret: Array(configuration.cluster.secondarySecret.text.utf8),
-                features: search.introduction.bits
+                features: bootstrap.introduce(search.introduction)
             ),
             host: setup.host,
             port: own.meshPort,
@@ -103,10 +103,17 @@ final class NodeMesh: Sendable {
         return members.nodes.count == 1 ? others : storage.addresses.meshPeers(members, seen: [])
     }
 
-    /// Waits until the node may enter its cluster. Returns the founders if the cluster is new, and any loss of data on
-    /// this disk that peers have reported.
-    func search(_ setup: NodeSetup, _ storage: NodeStorage) async throws -> (founders: [String: NodeID]?, loss: String?)
-    {
+    /// What a node has learned while it was looking for its cluster.
+    struct Findings {
+        /// Nil unless the cluster is new.
+        var founders: [String: NodeID]?
+        var founderLevels: [NodeID: UInt16] = [:]
+        /// A loss of data on this disk that peers have reported.
+        var loss: String?
+    }
+
+    /// Waits until the node may enter its cluster.
+    func search(_ setup: NodeSetup, _ storage: NodeStorage) async throws -> Findings {
         var admin: NodeAdmin?
         do {
             let found = try await search(setup, storage, &admin)
@@ -125,7 +132,7 @@ final class NodeMesh: Sendable {
         _ setup: NodeSetup,
         _ storage: NodeStorage,
         _ admin: inout NodeAdmin?
-    ) async throws -> (founders: [String: NodeID]?, loss: String?) {
+    ) async throws -> Findings {
         let began = MonotonicClock.now()
         var told = ""
         var toldAt = Instant.zero
@@ -140,8 +147,8 @@ final class NodeMesh: Sendable {
                 await introduce(search.introduction)
             }
             switch step {
-            case .enter: return (nil, search.loss)
-            case .found(let founders): return (founders, nil)
+            case .enter: return Findings(loss: search.loss)
+            case .found(let founders): return Findings(founders: founders, founderLevels: search.featureLevels)
             case .refuse(let reason):
                 throw NodeError.refused(reason, directory: WorkingDirectory.absolute(setup.own.dataDirectory))
             case .wait(let names):
@@ -197,16 +204,13 @@ final class NodeMesh: Sendable {
     /// Changes what this node says about itself to others.
     func introduce(_ introduction: Introduction) async {
         _ = try? await loop.submit { [bootstrap, links] in
-            bootstrap.introduce(introduction)
-            links.introduce(introduction.bits, dialsAll: introduction.isAsking)
+            links.introduce(bootstrap.introduce(introduction), dialsAll: introduction.isAsking)
         }.get()
     }
 
     /// This node belongs to the cluster. Called on shard 0's loop.
     func introduce(_ cluster: ClusterID) {
-        let introduction = Introduction(standing: .member, cluster: cluster)
-        bootstrap.introduce(introduction)
-        links.introduce(introduction.bits, dialsAll: false)
+        links.introduce(bootstrap.introduce(Introduction(standing: .member, cluster: cluster)), dialsAll: false)
     }
 
     /// From now on, the brokers receive the other nodes' messages. Returns the relay for operators' requests between

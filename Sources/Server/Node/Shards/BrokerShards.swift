@@ -28,6 +28,7 @@ struct BrokerShards: Sendable {
                 shared: node.agreement.own
             )
             settings.isJoining = cluster.isJoining
+            settings.founderLevels = cluster.founderLevels
             settings.run = node.setup.run
             settings.region = RegionSettings(node.configuration.region)
             settings.nodeSyncs = node.setup.usage.syncs

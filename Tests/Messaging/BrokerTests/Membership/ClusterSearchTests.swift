@@ -155,7 +155,8 @@ import Testing
     func introductions() {
         for standing in [Introduction.Standing.founding, .joining, .member, .copy] {
             for isAsking in [true, false] {
-                let said = Introduction(standing: standing, isAsking: isAsking, cluster: cluster)
+                var said = Introduction(standing: standing, isAsking: isAsking, cluster: cluster)
+                said.vouchesForLevel = !isAsking
                 #expect(Introduction(bits: said.bits) == said)
                 #expect(said.isForeign(to: Introduction(standing: .member, cluster: other)))
                 #expect(!said.isForeign(to: Introduction(bits: 0)))

@@ -107,6 +107,18 @@ import Testing
         #expect(try firstClient(of: found { $0.gossips = false }).waited < 100)
     }
 
+    @Test("a founder that dies before gossip has heard it counts with the level that it gave at the meeting")
+    func lostFounder() throws {
+        let cluster = try found { $0.founderLevels = [NodeID(3): FeatureLevel.newest] }
+        cluster.kill(3)
+        cluster.announceLevels([1: FeatureLevel.newest, 2: FeatureLevel.newest])
+        let (client, waited) = try firstClient(of: cluster)
+        #expect(waited < 2000)
+        let replies = ["INCR profile:1", "INCR user:1", "EXISTS profile:1"].map { reply(to: $0, client) }
+        expectSame(replies, [":1\r\n", ":1\r\n", ":0\r\n"])
+        #expect(cluster.broker(client.number).control.weighted.isEmpty, "its weight still follows its file")
+    }
+
     @Test("a member that dies before it has reported its level delays the start by a few seconds")
     func lostMember() throws {
         let cluster = try found()

@@ -18,7 +18,7 @@ import Testing
         let reason = "they belong to different clusters"
         func bootstrap(_ node: NodeRuntime) -> Bootstrap {
             let search = ClusterSearch(node.setup, node.storage, now: .zero)
-            return Bootstrap(search: search, node.storage, name: "n1", node.logger)
+            return Bootstrap(search: search, node.storage, name: "n1", gossips: true, node.logger)
         }
         func member(of cluster: UInt64) -> Introduction {
             Introduction(standing: .member, cluster: ClusterID(high: cluster << 16, low: 0))
@@ -33,7 +33,7 @@ import Testing
         }
         try await scene.run { node in
             let own = bootstrap(node)
-            own.introduce(member(of: 1))
+            _ = own.introduce(member(of: 1))
             var peer = Hello(
                 protocolVersion: 1,
                 cluster: "",

@@ -73,6 +73,9 @@ extension SimulatedCluster {
                 settings.isJoining = true
             }
             settings.featureLevel = node.supportedLevel
+            if node.life == 1, !node.isSpare, swarm.firstLevel >= FeatureLevel.introducedLevels {
+                for founder in settings.nodes { settings.founderLevels[founder.id] = FeatureLevel.introducedLevels }
+            }
             settings.agreedFeatureLevel = node.agreedLevel
             settings.lastAgreed = node.hasHadPeers ? node.agreed : nil
             if node.hasOldConfiguration {

@@ -1,0 +1,54 @@
+import RESP
+import TestKit
+import Testing
+
+extension RealProcesses {
+    /// Clients that do not wait for a new cluster to report that it is ready.
+    @Suite struct FirstClientTests {
+        private var options: ProcessCluster.Options {
+            var options = ProcessCluster.Options()
+            options.hasRedisClients = true
+            options.sections = "[[key_category]]\nprefix = 'profile:'\ndepends_on = ['user:{id}']\n"
+            return options
+        }
+
+        /// Returns whether a cached key outlives a write to its dependency, for the first client that is served.
+        private func isStale(_ cluster: ProcessCluster) async throws -> Bool {
+            var replies: [RESPValue] = []
+            let commands = [["INCR", "profile:1"], ["INCR", "user:1"], ["EXISTS", "profile:1"]]
+            let isServed = try await eventually(within: 60 * Executable.slowdown) {
+                guard let redis = try? await RedisSocket.connect(cluster.nodes[0].resp) else { return false }
+                defer { redis.close() }
+                replies = (try? await redis.pipeline(commands)) ?? []
+                return replies.count == commands.count && replies.allSatisfy { $0.number != nil }
+            }
+            try #require(isServed)
+            return replies.last != .integer(0)
+        }
+
+        @Test(
+            "the first write invalidates a cached key, even if gossip never hears a founder",
+            arguments: [false, true]
+        )
+        func invalidates(isUnheard: Bool) async throws {
+            try await ProcessCluster.run(options) { cluster in
+                for index in 0..<2 { try cluster.start(index) }
+                let otherKey = ["VENCEJO_GOSSIP_KEYS": String(repeating: "ab", count: 32)]
+                try cluster.start(2, environment: isUnheard ? otherKey : [:])
+                #expect(try await !isStale(cluster))
+            }
+        }
+
+        @Test("a founder without gossip keeps the level at 1, and status says so and what it costs")
+        func withoutGossip() async throws {
+            try await ProcessCluster.run(options) { cluster in
+                for index in 0..<2 { try cluster.start(index) }
+                try cluster.start(2, environment: ["VENCEJO_GOSSIP_ENABLED": "false"])
+                try await cluster.awaitReady()
+                let warnings = try await cluster.status(0).warnings
+                #expect(warnings.contains("the feature level stays at 1: n3 has not been heard by gossip"))
+                #expect(warnings.contains { $0.hasPrefix("key categories have no effect at feature level 1") })
+            }
+        }
+    }
+}
