@@ -105,6 +105,8 @@ package struct ClusterSearch: Sendable {
     /// The time after which a majority is enough for a clone. Nil unless an operator has declared it a move.
     private var moveDeadline: Instant?
     private var met: [NodeID: Met] = [:]
+    /// The names of the nodes that have dialled this one in order to join.
+    private var joiners: Set<String> = []
     private var refusal: String?
     /// Since when, and until when, other nodes said that this node's identity is in use.
     private var inUse: (since: Instant, last: Instant, reason: String)?
@@ -180,8 +182,9 @@ package struct ClusterSearch: Sendable {
             refuse(reason)
         } else if reason.contains(ClusterSearch.advice), introduction.isAsking {
             // Others refuse a node that joins, too, until the cluster has admitted it. Example: a node with a new disk
-            // dials its old peers before it has asked anybody to be admitted.
-            refuse(reason)
+            // dials its old peers before it has asked anybody to be admitted. Nor is it this node's fault if it has to
+            // refuse such a node.
+            if !joiners.contains(where: { reason.hasPrefix("\($0) ") }) { refuse(reason) }
         }
     }
 
@@ -190,6 +193,7 @@ package struct ClusterSearch: Sendable {
     /// Another node has proven that it knows the secret. Returns why this node refuses its link, or nil.
     package mutating func refusal(of name: String, _ other: Introduction) -> String? {
         if other.isForeign(to: introduction) { return ClusterSearch.foreign(own.name, introduction, name, other) }
+        if other.standing == .joining { joiners.insert(name) }
         guard situation == .founding else { return nil }
         // A node that has founded the cluster together with this one knows that, and asks nothing.
         if other.isAsking, [.member, .copy].contains(other.standing) {

@@ -69,6 +69,17 @@ import Testing
         #expect(reason.contains("--join"))
     }
 
+    @Test("a restored node is not stopped by one that starts at the same moment to join it")
+    func earlyJoiner() {
+        var restored = search(.member(others: [:], isCopy: false, isAlone: true), cluster: cluster)
+        #expect(restored.refusal(of: "n3", Introduction(standing: .joining)) == nil)
+        restored.refused("n3 does not belong to this cluster (yet): start it with --join", at: start)
+        #expect(restored.step(at: start + ClusterSearch.timeout) == .enter)
+        let refusal = "refused by the peer: n1 does not belong to this cluster (yet): start it with --join"
+        restored.refused(refusal, at: start)
+        #expect(restored.step(at: start) == .refuse(refusal))
+    }
+
     @Test("a node that joins, or is a member, is not stopped by others that do not know that yet")
     func notYetKnown() {
         let refusal = "n1 was identity 5 and is now 1: start it with --join to come back as a new node"
