@@ -27,7 +27,7 @@ final class ControlAgent {
         self.memberships = memberships
         self.leaderships = leaderships
         regionPeer = RegionPeer(context, seen: seen)
-        formation = ClusterFormation(context, seen: seen)
+        formation = ClusterFormation(context, seen: seen, regionPeer: regionPeer)
         departure = NodeDeparture(context)
     }
 

@@ -176,7 +176,9 @@ final class ControlLeader {
 
     /// Raises the feature level by one if every member supports the next level, and the other region is ready for it.
     private func raiseFeatureLevel() -> Bool {
-        guard control.featureLevel < seen.supportedLevel(in: context), regionPeer.levelHold == nil else { return false }
+        guard control.featureLevel < seen.supportedLevel(in: context), regionPeer.levelHold == nil,
+            !formation.awaitsStandby
+        else { return false }
         return propose(.setFeatureLevel(control.featureLevel + 1))
     }
 

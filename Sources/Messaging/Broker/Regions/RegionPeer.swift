@@ -101,6 +101,9 @@ final class RegionPeer {
 
     private var level: UInt64 { UInt64(context.control.featureLevel) }
 
+    /// The level that the paired cluster could rise to. Nil if there is none, or it has not been heard.
+    var supportedLevel: UInt64? { state.peer == nil ? nil : last?.hello.supportedLevel }
+
     /// Whether the standby has yet to reach the primary's level. It copies nothing until then.
     private var isRising: Bool {
         guard let other = last?.hello.featureLevel else { return false }

@@ -119,6 +119,18 @@ import Testing
         #expect(cluster.broker(client.number).control.weighted.isEmpty, "its weight still follows its file")
     }
 
+    @Test("a new standby that has lost a founder still reaches the level at which it can pair")
+    func lostFounderOfStandby() throws {
+        let cluster = try found {
+            $0.region.startsAsStandby = true
+            $0.founderLevels = [NodeID(3): FeatureLevel.newest]
+        }
+        cluster.kill(3)
+        cluster.announceLevels([1: FeatureLevel.newest, 2: FeatureLevel.newest])
+        cluster.run(milliseconds: 4000)
+        #expect(cluster.broker(1).featureLevel == FeatureLevel.standby)
+    }
+
     @Test("a member that dies before it has reported its level delays the start by a few seconds")
     func lostMember() throws {
         let cluster = try found()

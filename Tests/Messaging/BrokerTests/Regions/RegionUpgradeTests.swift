@@ -39,6 +39,14 @@ import Testing
         }
     }
 
+    @Test("a new primary pairs with an older standby, and stays at its level", arguments: [FeatureLevel.standby, 5])
+    func olderStandby(level: UInt16) throws {
+        let pair = try RegionPair { isEast, settings in if !isEast { settings.featureLevel = level } }
+        try pair.east.publishNow("a")
+        pair.run(1000)
+        #expect(levels(pair) == [level, level] && pair.west.texts() == ["a"])
+    }
+
     @Test("the level waits for a standby that does not answer, until it is detached")
     func silentStandby() throws {
         let pair = try RegionPair(westNodes: 1) { $1.featureLevel = FeatureLevel.standby }

@@ -72,8 +72,9 @@ final class Connection {
             return
         }
         let level = broker.featureLevel
-        if level < node.cluster.swarm.firstLevel || level >= FeatureLevel.sharedSettings && broker.control.agreed == nil
-        {
+        // A standby holds its primary back.
+        let expected = node.cluster.simulation.clusters.map(\.swarm.firstLevel).min() ?? 0
+        if level < expected || level >= FeatureLevel.sharedSettings && broker.control.agreed == nil {
             node.cluster.fail("node \(node.id) admits a client at level \(level), before the cluster has formed")
         }
     }
