@@ -126,9 +126,12 @@ package enum NodeWarnings {
         if !categories.isEmpty, level < needed {
             let unused =
                 level < FeatureLevel.keyCategories ? "key categories" : "the invalidation rules of key categories"
+            let advice =
+                configuration.gossips || members.isEmpty
+                ? ": see docs/operations/restarts.md#feature-levels"
+                : ", but the level cannot rise with gossip.enabled = false"
             warnings.append(
-                "\(unused) have no effect at feature level \(level). This file needs level \(needed): see "
-                    + "docs/operations/restarts.md#feature-levels"
+                "\(unused) have no effect at feature level \(level). This file needs level \(needed)\(advice)"
             )
         }
         return warnings

@@ -260,13 +260,15 @@ struct NodeReport: NodeReporting {
                 + node.setup.expiryWarnings
         )
         if let error = node.writer.flushError { report.warnings.append(NodeStorage.flushWarning(for: error)) }
-        report.warnings += NodeWarnings.lowLevel(
-            node.members.list.featureLevel,
-            configuration,
-            members: members.filter { $0.id != node.identity.node }.map { member in
-                (member.name, seen.first { $0.node == member.id }?.metadata.featureLevel)
-            }
-        )
+        if report.placementEpoch > 0 {
+            report.warnings += NodeWarnings.lowLevel(
+                node.members.list.featureLevel,
+                configuration,
+                members: members.filter { $0.id != node.identity.node }.map { member in
+                    (member.name, seen.first { $0.node == member.id }?.metadata.featureLevel)
+                }
+            )
+        }
         report.warnings += OverloadReport.warnings(of: node.name, reports.map(\.broker))
         report.warnings += NodeWarnings.unreachablePeers(reports.flatMap(\.links), at: node.name)
         if await node.takeover.record() != nil {
