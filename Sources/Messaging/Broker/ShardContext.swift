@@ -271,6 +271,9 @@ final class ShardContext {
     /// group's log has been read again. Otherwise a node that has just started would refuse scripts for a moment.
     var featureLevel: UInt16 { max(control.featureLevel, settings.agreedFeatureLevel) }
 
+    /// True if this node is the only member, as far as it knows.
+    var isAlone: Bool { settings.lastAgreed == nil && control.members.allSatisfy { $0.id == settings.node } }
+
     /// Called for each message. `control.isFormer` would copy the whole state first.
     func isFormer(_ node: NodeID) -> Bool { control.formerNodes.contains { $0.id == node } }
 

@@ -31,7 +31,7 @@ package final class Hub {
     package var supportsEpochConditions = false
     package var supportsStreams = false
     package var supportsStreamParameters = false
-    private var featureLevel = FeatureLevel.initial
+    package private(set) var featureLevel = FeatureLevel.initial
     package private(set) var supportsOutboxCreations = false
     /// Set while the cluster is not the primary. The hub refuses best-effort publishes and named consumers with it;
     /// the relays refuse all other writes.

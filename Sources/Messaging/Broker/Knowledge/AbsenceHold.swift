@@ -98,9 +98,19 @@ final class AbsenceHold {
     /// are up, and otherwise after `tickDeadline`, unless the node is the only member. The deadline covers a process
     /// that wakes from a pause, and would otherwise read input before its next tick has begun a hold.
     private func updateHub() {
-        let defersInput = isHolding || inTouchUntil == .zero && context.now < linksDueAt
+        let defersInput = isHolding || inTouchUntil == .zero && context.now < linksDueAt || isRaisingLevelAlone
         context.hub.defersInputAfter =
             defersInput ? .zero : context.control.members.count > 1 ? tickDeadline : .distantFuture
+    }
+
+    /// True while the only member raises the feature level after an upgrade, or a restore of an older backup. That
+    /// takes a moment, in which no client should get the older behaviour. The listeners do not wait for it, so that a
+    /// start that fails to open them ends before the level has risen, and can be rolled back.
+    private var isRaisingLevelAlone: Bool {
+        guard context.now - context.begunAt < ClusterFormation.levelTimeout, context.settings.isEstablished,
+            context.hub.featureLevel < min(context.settings.featureLevel, context.settings.highestFeatureLevel)
+        else { return false }
+        return context.isAlone && context.acceptsWrites && context.control.region?.peer == nil
     }
 
     private func release() {

@@ -143,12 +143,10 @@ final class ControlFollower {
     /// After a restart, the log of the control group may be replayed, so what was last known counts until something
     /// newer is applied. The only member of a cluster need not wait for an agreement with itself.
     func followSettings() {
-        let isAlone =
-            context.settings.lastAgreed == nil && context.control.members.allSatisfy { $0.id == context.settings.node }
         let newest = [context.control.agreed, context.settings.lastAgreed].compactMap { $0 }.max {
             $0.revision < $1.revision
         }
-        let shared = isAlone ? context.own : newest?.settings ?? context.own
+        let shared = context.isAlone ? context.own : newest?.settings ?? context.own
         if shared != context.shared {
             context.shared = shared
             for relay in context.relays.all { relay.settingsChanged() }

@@ -98,6 +98,9 @@ final class ControlLeader {
     func tick() {
         guard isIdle else { return }
         noteAway()
+        // The only member follows its own file. With a second one, it would fall back to older agreed settings, such as
+        // those of a backup.
+        if control.members.count == 1, raiseFeatureLevel() || agreeOnSettings() { return }
         if admitNext() || raiseFeatureLevel() || agreeOnSettings() { return }
         if changeVoters() || replan() || removeEndedRevocations() { return }
         balanceLoad()

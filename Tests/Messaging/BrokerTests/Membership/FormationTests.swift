@@ -102,6 +102,25 @@ import Testing
         }
     }
 
+    @Test("the only member raises its level and agrees on its new file before it reads input or admits a node")
+    func soleMember() throws {
+        let cluster = try MiniCluster(nodes: 1, partitions: 1) { $0.featureLevel = FeatureLevel.sharedSettings }
+        cluster.run(milliseconds: 2000)
+        try cluster.revive(1, cluster.disk(1)) {
+            $0.featureLevel = FeatureLevel.newest
+            $0.keyCategories = KeyCategories([Self.profiles])
+        }
+        try cluster.join(2)
+        let broker = cluster.broker(1)
+        for _ in 0..<200 {
+            let isDeferring = broker.defersInputAfter < broker.context.now
+            try #require(isDeferring || broker.hub.featureLevel == FeatureLevel.newest)
+            try #require(broker.context.shared.keyCategories == KeyCategories([Self.profiles]))
+            cluster.run(milliseconds: 10)
+        }
+        #expect(broker.control.members.count == 2 && broker.defersInputAfter > broker.context.now)
+    }
+
     @Test("without gossip, the level cannot rise and is not waited for")
     func withoutGossip() throws {
         #expect(try firstClient(of: found { $0.gossips = false }).waited < 100)

@@ -39,6 +39,30 @@ extension RealProcesses {
             }
         }
 
+        @Test("a single node that starts at an older feature level raises it before the first write")
+        func upgradedAlone() async throws {
+            var options = options
+            options.nodes = 1
+            try await ProcessCluster.run(options) { cluster in
+                try cluster.start(0, environment: ["VENCEJO_CLUSTER_HIGHEST_FEATURE_LEVEL": "1"])
+                try await cluster.awaitReady()
+                await cluster.stop(0)
+                try cluster.start(0)
+                #expect(try await !isStale(cluster))
+            }
+        }
+
+        @Test("a node that waits to join does not take its own feature level for the cluster's")
+        func waitingToJoin() async throws {
+            var options = options
+            options.founders = 2
+            try await ProcessCluster.run(options) { cluster in
+                try cluster.start(2, join: 0)
+                try #require(try await eventually(within: 60) { (try? await cluster.status(2)) != nil })
+                #expect(try await !cluster.status(2).warnings.contains { $0.contains("feature level") })
+            }
+        }
+
         @Test("a founder without gossip keeps the level at 1, and status says so and what it costs")
         func withoutGossip() async throws {
             try await ProcessCluster.run(options) { cluster in
@@ -48,6 +72,7 @@ extension RealProcesses {
                 let warnings = try await cluster.status(0).warnings
                 #expect(warnings.contains("the feature level stays at 1: n3 has not been heard by gossip"))
                 #expect(warnings.contains { $0.hasPrefix("key categories have no effect at feature level 1") })
+                #expect(try await cluster.status(2).warnings.contains { $0.hasSuffix("gossip.enabled = false") })
             }
         }
     }
