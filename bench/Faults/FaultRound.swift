@@ -251,7 +251,9 @@ struct IncidentCount: Equatable, Sendable {
 
     init(asking nodes: [ClusterFile.Node], since time: UInt64) {
         for node in nodes {
-            for event in NodeStatus.ask(node)?.events ?? [] where event.time >= time { add(event) }
+            // A busy machine may need seconds, and no answer would count as no incident.
+            let events = NodeStatus.ask(node, milliseconds: 10_000)?.events ?? []
+            for event in events where event.time >= time { add(event) }
         }
     }
 

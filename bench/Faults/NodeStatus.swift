@@ -41,8 +41,10 @@ struct NodeStatus: Decodable, Sendable {
     var events: [Event]
 
     /// Returns nil if the node does not answer.
-    static func ask(_ node: ClusterFile.Node) -> NodeStatus? {
-        guard let answer = AdminPort.get("/status", node), answer.status == 200 else { return nil }
+    static func ask(_ node: ClusterFile.Node, milliseconds: Int = 1000) -> NodeStatus? {
+        guard let answer = AdminPort.get("/status", node, milliseconds: milliseconds), answer.status == 200 else {
+            return nil
+        }
         return try? JSONDecoder().decode(NodeStatus.self, from: answer.body)
     }
 
