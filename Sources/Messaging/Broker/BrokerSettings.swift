@@ -238,6 +238,8 @@ package struct BrokerSettings: Sendable {
     /// The control leader does not raise the cluster's feature level above this. Operators can hold it back while they
     /// try a new release, because older versions can no longer join once it is raised.
     package var highestFeatureLevel = UInt16.max
+    /// The highest feature level that this node supports and its file allows.
+    var wantedFeatureLevel: UInt16 { min(featureLevel, highestFeatureLevel) }
 
     package enum KeyAck: Sendable {
         /// After a majority has it.

@@ -31,8 +31,10 @@ final class ShardContext {
     /// False until `control` and the records are the cluster's, and not defaults. The hub follows at the next tick,
     /// together with the feature level.
     var knowsCluster: Bool
-    /// True until this node knows that the cluster has formed. See `ClusterFormation`.
+    /// True until this node knows that the cluster has formed. See `LevelRise`.
     private(set) var isForming: Bool
+    /// True while a restarted member expects the feature level to rise. See `LevelRise`.
+    var awaitsLevel: Bool
     var peers: PeerList
     var links = LinkQueues()
     /// The logs whose tails may be missing on this node's disk, until they have caught up with their leaders.
@@ -89,6 +91,7 @@ final class ShardContext {
         knowsCluster = settings.knowsCluster
         hub.knowsCluster = knowsCluster
         isForming = settings.lastAgreed == nil
+        awaitsLevel = settings.isEstablished && settings.agreedFeatureLevel < settings.wantedFeatureLevel
         hub.follow(featureLevel: settings.agreedFeatureLevel)
         random = Xoshiro256(seed: settings.seed)
         run = settings.run ?? RunID(SplitMix64.mix(settings.seed))
@@ -143,6 +146,10 @@ final class ShardContext {
         } else {
             output.shards.append((shard, message))
         }
+    }
+
+    func postToAllShards(_ message: ShardMessage) {
+        for shard in 0..<settings.shards { post(message, to: shard) }
     }
 
     func notify(_ message: HubMessage, to hub: Int) { post(.hub(message), to: hub) }
@@ -273,6 +280,12 @@ final class ShardContext {
 
     /// True if this node is the only member, as far as it knows.
     var isAlone: Bool { settings.lastAgreed == nil && control.members.allSatisfy { $0.id == settings.node } }
+
+    /// True if this node and the peers that are up and not suspected are a majority of the members.
+    var hearsMajority: Bool {
+        let members = control.isFounded ? control.members.count : settings.nodes.count
+        return (peers.count { $0.isUp && !$0.isSuspected } + 1) * 2 > members
+    }
 
     /// Called for each message. `control.isFormer` would copy the whole state first.
     func isFormer(_ node: NodeID) -> Bool { control.formerNodes.contains { $0.id == node } }

@@ -30,8 +30,6 @@ package struct Readiness {
     /// What each replica had committed at the first such check.
     private var targets: [GroupID: LogIndex] = [:]
     private var isInTouchSince: Instant?
-    /// The feature level, and when this node saw it rise. Nil if it has not risen since the start.
-    private var risen: (level: UInt16, at: Instant)?
 
     /// After this time in touch with a majority, a partition without an owner is not this node's problem.
     private static let timeout = Interval.seconds(30)
@@ -53,13 +51,11 @@ package struct Readiness {
             verdict = .stuck
             return
         }
-        let level = context.control.featureLevel
-        if level > risen?.level ?? context.settings.agreedFeatureLevel { risen = (level, context.now) }
         let since = isInTouchSince ?? context.now
         isInTouchSince = since
         hasStarted =
             hasStarted || context.now - since >= Readiness.timeout
-            || !isLevelRising(context) && context.relays.all.allSatisfy { $0.owner != nil }
+            || !context.awaitsLevel && context.relays.all.allSatisfy { $0.owner != nil }
         verdict = hasStarted ? .ready : .starting
         if !hasReplayed { judgeReplay(context) }
     }
@@ -73,15 +69,6 @@ package struct Readiness {
             return false
         }
         return purge.isDue || replica.receiver.isReceiving && context.featureLevel >= FeatureLevel.edits
-    }
-
-    /// After an upgrade, the feature level rises step by step, and clients should not be sent to an older behaviour.
-    private func isLevelRising(_ context: ShardContext) -> Bool {
-        let settings = context.settings
-        // The first step has to wait until gossip has reported every member's level.
-        let risen = risen ?? (level: context.featureLevel, at: isInTouchSince ?? context.now)
-        guard risen.level < min(settings.featureLevel, settings.highestFeatureLevel) else { return false }
-        return context.now - risen.at < settings.controlInterval * 5
     }
 
     private mutating func judgeReplay(_ context: ShardContext) {

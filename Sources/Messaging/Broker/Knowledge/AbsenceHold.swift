@@ -29,11 +29,16 @@ final class AbsenceHold {
     private var bytes = 0
     /// How many peers were up and not suspected at the last call of `beginIfBack`.
     private var heard = 0
+    /// True while the feature level is about to rise (`LevelRise`), which takes a majority. It is updated at ticks, as
+    /// is the hub's level. Input waits rather than the listeners, so that a start that fails to open them ends before
+    /// the level has risen, and can be rolled back.
+    private var awaitsLevel: Bool
 
     init(_ context: ShardContext) {
         self.context = context
         tickDeadline = context.now + context.settings.degradedAfter
         linksDueAt = context.settings.isEstablished && context.settings.nodes.count > 1 ? tickDeadline : .zero
+        awaitsLevel = context.awaitsLevel && context.hearsMajority
         updateHub()
     }
 
@@ -68,6 +73,7 @@ final class AbsenceHold {
         if let heldSince, context.now - heldSince > context.settings.catchUpTimeout { release() }
         tickDeadline = context.now + pause + context.settings.degradedAfter
         if heldSince == nil, isInTouch { inTouchUntil = tickDeadline }
+        awaitsLevel = context.awaitsLevel && context.hearsMajority
         updateHub()
     }
 
@@ -77,8 +83,7 @@ final class AbsenceHold {
         if let heldSince, heldSince <= time { release() }
     }
 
-    /// True if this node and the peers that it hears are a majority of the members.
-    private var isInTouch: Bool { context.control.isFounded && (heard + 1) * 2 > context.control.members.count }
+    private var isInTouch: Bool { context.control.isFounded && context.hearsMajority }
 
     /// Begins a hold if the node is back from an absence. It is back as soon as it hears more peers than before, even
     /// without a majority, because the first link may already bring messages. If the process was paused during a hold,
@@ -94,23 +99,13 @@ final class AbsenceHold {
         context.post(.wasAway, to: 0)
     }
 
-    /// Tells the hub when to start deferring clients' input: at once during a hold or before a restarted member's links
-    /// are up, and otherwise after `tickDeadline`, unless the node is the only member. The deadline covers a process
-    /// that wakes from a pause, and would otherwise read input before its next tick has begun a hold.
+    /// Tells the hub when to start deferring clients' input: at once during a hold or while a restarted member awaits
+    /// its links or its level, and otherwise after `tickDeadline`, unless the node is the only member. The deadline
+    /// covers a process that wakes from a pause, and would otherwise read input before its next tick has begun a hold.
     private func updateHub() {
-        let defersInput = isHolding || inTouchUntil == .zero && context.now < linksDueAt || isRaisingLevelAlone
+        let defersInput = isHolding || inTouchUntil == .zero && context.now < linksDueAt || awaitsLevel
         context.hub.defersInputAfter =
             defersInput ? .zero : context.control.members.count > 1 ? tickDeadline : .distantFuture
-    }
-
-    /// True while the only member raises the feature level after an upgrade, or a restore of an older backup. That
-    /// takes a moment, in which no client should get the older behaviour. The listeners do not wait for it, so that a
-    /// start that fails to open them ends before the level has risen, and can be rolled back.
-    private var isRaisingLevelAlone: Bool {
-        guard context.now - context.begunAt < ClusterFormation.levelTimeout, context.settings.isEstablished,
-            context.hub.featureLevel < min(context.settings.featureLevel, context.settings.highestFeatureLevel)
-        else { return false }
-        return context.isAlone && context.acceptsWrites && context.control.region?.peer == nil
     }
 
     private func release() {

@@ -41,21 +41,17 @@ final class ControlCatchUp {
         guard let replica = context.replicas.control else { return }
         if !knowsCluster, hasLearnedCluster(replica) {
             knowsCluster = true
-            tellShards(.clusterIsKnown)
+            context.postToAllShards(.clusterIsKnown)
         }
         guard let survey else { return }
         if isAnswered(survey, replica) {
             self.survey = nil
-            tellShards(.recordsAreCurrent(asOf: survey.begunAt))
+            context.postToAllShards(.recordsAreCurrent(asOf: survey.begunAt))
         } else if context.now - survey.begunAt > context.settings.catchUpTimeout {
             self.survey = nil
         } else {
             ask(context.peers.map(\.id).filter { !survey.answered.contains($0) }, in: survey)
         }
-    }
-
-    private func tellShards(_ message: ShardMessage) {
-        for shard in 0..<context.settings.shards { context.post(message, to: shard) }
     }
 
     // MARK: The first state
@@ -71,7 +67,7 @@ final class ControlCatchUp {
     /// - If that node's replica is *faulty*, the node admits clients with the state that it has. A faulty replica has
     ///   lost entries or state, and only a leader can repair it.
     /// - A node without the cluster's state on disk must have caught up with the control leader. If the cluster is
-    ///   new, it must also have formed (`ClusterFormation`).
+    ///   new, it must also have formed (`LevelRise`).
     /// - In all three cases, a new standby must also have received its primary's records.
     private func hasLearnedCluster(_ replica: Replica) -> Bool {
         guard context.control.isFounded, context.control.region?.awaitsFirstRecords != true else { return false }

@@ -9,7 +9,7 @@ import Raft
 final class ControlAgent {
     let regionPeer: RegionPeer
     private let seen = NodesSeen()
-    private let formation: ClusterFormation
+    private let levelRise: LevelRise
     private let departure: NodeDeparture
     /// Nil unless this node leads the control group.
     private(set) var controlLeader: ControlLeader?
@@ -27,7 +27,7 @@ final class ControlAgent {
         self.memberships = memberships
         self.leaderships = leaderships
         regionPeer = RegionPeer(context, seen: seen)
-        formation = ClusterFormation(context, seen: seen, regionPeer: regionPeer)
+        levelRise = LevelRise(context, seen: seen, regionPeer: regionPeer)
         departure = NodeDeparture(context)
     }
 
@@ -41,7 +41,7 @@ final class ControlAgent {
             memberships,
             leaderships,
             seen: seen,
-            formation: formation,
+            levelRise: levelRise,
             regionPeer: regionPeer
         )
         controlLeader = leader
@@ -56,8 +56,8 @@ final class ControlAgent {
 
     /// The part of `tick` that forms a new cluster. It runs more often then, because clients are waiting.
     func tickAgreement() {
-        formation.tick()
-        if !formation.awaitsLevel { reportSettings() }
+        levelRise.tick()
+        if !levelRise.delaysAgreement { reportSettings() }
         controlLeader?.tick()
     }
 

@@ -16,7 +16,7 @@ final class ControlLeader {
     private let memberships: MembershipChanges
     private let leaderships: LeadershipTransfers
     private let seen: NodesSeen
-    private let formation: ClusterFormation
+    private let levelRise: LevelRise
     private let regionPeer: RegionPeer
 
     /// Members that are unreachable, and since when.
@@ -45,7 +45,7 @@ final class ControlLeader {
         _ memberships: MembershipChanges,
         _ leaderships: LeadershipTransfers,
         seen: NodesSeen,
-        formation: ClusterFormation,
+        levelRise: LevelRise,
         regionPeer: RegionPeer
     ) {
         region = RegionLeader(context, replica, peer: regionPeer)
@@ -54,7 +54,7 @@ final class ControlLeader {
         self.memberships = memberships
         self.leaderships = leaderships
         self.seen = seen
-        self.formation = formation
+        self.levelRise = levelRise
         self.regionPeer = regionPeer
         levelChangedAt = context.now
         // A node that has just started knows only its own clock, which may be ahead.
@@ -180,7 +180,7 @@ final class ControlLeader {
     /// Raises the feature level by one if every member supports the next level, and the other region is ready for it.
     private func raiseFeatureLevel() -> Bool {
         guard control.featureLevel < seen.supportedLevel(in: context), regionPeer.levelHold == nil,
-            !formation.awaitsStandby
+            !levelRise.awaitsStandby
         else { return false }
         return propose(.setFeatureLevel(control.featureLevel + 1))
     }
@@ -206,7 +206,7 @@ final class ControlLeader {
 
     /// How long members have to say what is in their files before the first agreement. Some may first wait in vain
     /// for a higher level.
-    private static let timeout = ClusterFormation.levelTimeout + .seconds(1)
+    private static let timeout = LevelRise.timeout + .seconds(1)
 
     func ownSettingsChanged() { counted = [] }
 
@@ -223,7 +223,8 @@ final class ControlLeader {
             (countedLevel, levelChangedAt, counted) = (context.featureLevel, now, [])
         }
         let voters = members.filter(hasCurrentReport)
-        guard control.featureLevel >= FeatureLevel.sharedSettings, !formation.awaitsLevel, counted != members + voters
+        guard control.featureLevel >= FeatureLevel.sharedSettings, !levelRise.delaysAgreement,
+            counted != members + voters
         else { return false }
         reports = reports.filter { members.contains($0.key) }
         var reported = reports.filter { voters.contains($0.key) }.mapValues(\.settings)

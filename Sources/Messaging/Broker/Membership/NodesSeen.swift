@@ -24,7 +24,7 @@ final class NodesSeen {
     }
 
     private func commonLevel(in context: ShardContext, unreported: UInt16) -> UInt16 {
-        var level = min(context.settings.featureLevel, context.settings.highestFeatureLevel)
+        var level = context.settings.wantedFeatureLevel
         for member in context.control.members where member.id != context.settings.node {
             level = min(level, levels[member.id] ?? unreported)
         }

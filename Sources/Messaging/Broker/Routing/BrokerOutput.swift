@@ -259,8 +259,8 @@ package enum ShardMessage: Sendable {
     case control([UInt8])
     /// The node has learned the state of its cluster. See `ControlCatchUp`.
     case clusterIsKnown
-    /// See `ClusterFormation`.
-    case clusterHasFormed
+    /// See `LevelRise`.
+    case clusterHasFormed, levelHasSettled
     /// To the control group's shard, which answers with `recordsAreCurrent`. See `AbsenceHold`.
     case wasAway
     case recordsAreCurrent(asOf: Instant)

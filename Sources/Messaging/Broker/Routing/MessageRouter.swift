@@ -226,6 +226,7 @@ final class MessageRouter {
         case .control(let bytes): controlFollower.adopt(encoded: bytes)
         case .clusterIsKnown: context.knowsCluster = true
         case .clusterHasFormed: context.endFormation()
+        case .levelHasSettled: context.awaitsLevel = false
         case .wasAway: controlCatchUp.beginSurvey()
         case .recordsAreCurrent(let time): context.absence.recordsAreCurrent(asOf: time)
         case .loads(let shard, let loads, let rooms): load.record(loads, busiest: rooms, of: shard)

@@ -23,7 +23,7 @@ import Testing
 
     @Test("a new node is not ready while the cluster is about to raise its level")
     func readyAtFullLevel() throws {
-        let cluster = try MiniCluster(partitions: 1)
+        let cluster = try MiniCluster(partitions: 1) { $0.gossips = true }
         let broker = cluster.broker(1)
         for _ in 0..<500 where broker.status().readiness == .unplaced { cluster.run(milliseconds: 10) }
         cluster.run(milliseconds: 600)

@@ -121,6 +121,75 @@ import Testing
         #expect(broker.control.members.count == 2 && broker.defersInputAfter > broker.context.now)
     }
 
+    /// Stops all nodes of a cluster, and returns a function that starts one of them with the newest version.
+    private func stopAll(_ cluster: MiniCluster) -> (Int) throws -> Void {
+        let saved = (1...3).map { (disk: cluster.disk($0), control: cluster.broker($0).control) }
+        (1...3).forEach(cluster.kill)
+        cluster.announceLevels([:])
+        return { number in
+            let (disk, control) = saved[number - 1]
+            try cluster.revive(number, disk) {
+                $0.featureLevel = FeatureLevel.newest
+                $0.agreedFeatureLevel = control.featureLevel
+                $0.lastAgreed = control.agreed
+            }
+        }
+    }
+
+    private func runningCluster(at level: UInt16) throws -> MiniCluster {
+        let cluster = try found { $0.featureLevel = level }
+        cluster.announceLevels([1: level, 2: level, 3: level])
+        cluster.run(milliseconds: 2000)
+        return cluster
+    }
+
+    /// Returns the milliseconds until node 1 reads its clients' input.
+    private func awaitInput(of cluster: MiniCluster) -> Int {
+        var waited = 0
+        repeat {
+            cluster.run(milliseconds: 10)
+            waited += 10
+        } while cluster.broker(1).defersInputAfter < cluster.broker(1).context.now && waited < 20_000
+        return waited
+    }
+
+    @Test(
+        "members that all restart, while forming or for an upgrade, read no input before level and settings are new",
+        arguments: [nil, FeatureLevel.sharedSettings],
+        [0, 6000]
+    )
+    func fullRestart(oldLevel: UInt16?, headStart: Int) throws {
+        let cluster = try oldLevel.map(runningCluster) ?? found()
+        let start = stopAll(cluster)
+        try start(1)
+        cluster.run(milliseconds: headStart)
+        if headStart > 0 { #expect(awaitInput(of: cluster) == 10, "a node without a majority waits for no level") }
+        try [2, 3].forEach(start)
+        cluster.announceLevels(Self.newest)
+        #expect(awaitInput(of: cluster) < 4000)
+        #expect(cluster.broker(1).hub.featureLevel == FeatureLevel.newest)
+        #expect(cluster.broker(1).control.agreed?.settings.keyCategories == KeyCategories([Self.profiles]))
+    }
+
+    @Test("an upgraded member waits briefly if another one is unheard, and not at all if one is older")
+    func rollingUpgrade() throws {
+        let cases: [(levels: [Int: UInt16], wait: ClosedRange<Int>)] = [
+            ([2: 6], 1000...1500), ([2: 6, 3: 5], 0...600),
+        ]
+        for (levels, wait) in cases {
+            let cluster = try runningCluster(at: 5)
+            let (disk, agreed) = (cluster.disk(1), cluster.broker(1).control.agreed)
+            cluster.kill(1)
+            cluster.run(milliseconds: 3000)
+            try cluster.revive(1, disk) {
+                ($0.featureLevel, $0.agreedFeatureLevel, $0.lastAgreed) = (FeatureLevel.newest, 5, agreed)
+            }
+            cluster.announceLevels(levels)
+            let waited = awaitInput(of: cluster)
+            #expect(wait.contains(waited) && cluster.broker(1).featureLevel == 5, "\(waited) ms with \(levels)")
+        }
+    }
+
     @Test("without gossip, the level cannot rise and is not waited for")
     func withoutGossip() throws {
         #expect(try firstClient(of: found { $0.gossips = false }).waited < 100)
