@@ -56,7 +56,9 @@ struct NodeRuntime: Sendable {
         )
         records = NodeRecords(storage, inboxes, events, setup.logger)
         takeover = NodeTakeover(setup, storage, records, inboxes, events)
-        agreement = SettingsAgreement(setup, agreed: storage.agreed, storage.writer, events)
+        agreement = SettingsAgreement(setup, agreed: storage.agreed, storage.writer, events) {
+            members.list.featureLevel
+        }
         journal = BrokerJournal(
             name: setup.own.id,
             members: members,

@@ -28,8 +28,17 @@ package final class SettingsAgreement: Sendable {
     private let writer: LogWriter
     private let events: EventLog
     private let logger: Logger
+    /// Returns the cluster's feature level. Settings that need a higher one await that level, not a majority.
+    package let featureLevel: @Sendable () -> UInt16
 
-    package init(_ setup: any NodeStart, agreed: AgreedSettings?, _ writer: LogWriter, _ events: EventLog) {
+    package init(
+        _ setup: any NodeStart,
+        agreed: AgreedSettings?,
+        _ writer: LogWriter,
+        _ events: EventLog,
+        featureLevel: @escaping @Sendable () -> UInt16
+    ) {
+        self.featureLevel = featureLevel
         known = RankedLock(.registry, agreed)
         file = RankedLock(.registry, SharedSettings(setup.configuration))
         name = setup.own.id
@@ -63,12 +72,13 @@ package final class SettingsAgreement: Sendable {
 
     /// A reload has changed settings that the cluster has not agreed on yet.
     package var awaitsMajority: Bool {
-        agreed.map { $0.namespaces != own.namespaces || $0.keyCategories != own.keyCategories } ?? false
+        let own = own.limited(to: featureLevel())
+        return agreed.map { $0.namespaces != own.namespaces || $0.keyCategories != own.keyCategories } ?? false
     }
 
     /// The settings of a file that take effect only with a majority, and do not have one.
     package func awaitingMajority(of file: SharedSettings) -> [String] {
-        agreed.map(file.differences)?.filter { $0.values != nil }.map(\.setting) ?? []
+        differences(of: file).filter { $0.values != nil }.map(\.setting)
     }
 
     /// Takes what the control group has agreed on. A replica that replays its log after a restart reports former
@@ -96,16 +106,18 @@ package final class SettingsAgreement: Sendable {
         for warning in warnings { logger.warning("\(warning)") }
     }
 
-    /// Where this node's file differs from what the cluster has agreed on.
-    private var differences: [SharedSettings.Difference] { agreed.map(own.differences) ?? [] }
+    /// Where a file differs from what the cluster has agreed on.
+    private func differences(of file: SharedSettings) -> [SharedSettings.Difference] {
+        agreed.map(file.limited(to: featureLevel()).differences) ?? []
+    }
 
-    package var differingSettings: [String] { differences.map(\.setting) }
+    package var differingSettings: [String] { differences(of: own).map(\.setting) }
 
     /// The names of the secrets whose fingerprints differ from those of most nodes.
     package var differingSecrets: [String] { differingSettings.filter { SettingsAgreement.secrets.contains($0) } }
 
     package var warnings: [String] {
-        let differences = self.differences
+        let differences = differences(of: own)
         var warnings = differences.filter { $0.values != nil }.prefix(SettingsAgreement.shownMax).map { difference in
             "\(name): \(difference.text(in: path)). It takes effect when more than half of all nodes have started "
                 + "or reloaded with it"

@@ -207,6 +207,8 @@ final class RoomRelay: Relay {
             let answer: Result<PublishOutcome, RequestError>
             if !result.outcome.isRefusal {
                 answer = .success(result.outcome)
+            } else if result.outcome == .changeRefused(.expired), context.featureLevel < FeatureLevel.spilledFolds {
+                answer = .failure(.refused(.changeRefused(.expiredOrUnfolded)))
             } else {
                 // The command was refused because of a limit, or because of earlier commands of its producer.
                 if [.limitReached, .tableFull, .tooManyRoomsOfUser].contains(result.outcome) {

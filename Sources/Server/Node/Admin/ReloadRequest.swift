@@ -3,6 +3,7 @@ import ClusterConfiguration
 import EventLoops
 import Gateway
 import NIOCore
+import NodeMonitoring
 import NodeSettings
 import PeerProtocol
 import Primitives
@@ -32,7 +33,14 @@ struct ReloadRequest: Sendable {
             try? await Task.sleep(for: .milliseconds(20))
         }
         report.waitingForMajority = agreement.awaitingMajority(of: agreement.own)
+        report.warnings += levelWarnings(for: setup.live.running)
         return report
+    }
+
+    /// A node that has no agreed settings may not know the cluster's feature level either.
+    private func levelWarnings(for configuration: ClusterConfiguration) -> [String] {
+        guard let agreement = backplane.agreement, agreement.agreed != nil else { return [] }
+        return NodeWarnings.ineffectiveSettings(at: agreement.featureLevel(), configuration)
     }
 
     /// The dry run: reports what a reload would do, including how many clients would lose access and which rooms would
@@ -53,6 +61,7 @@ struct ReloadRequest: Sendable {
         if running.cluster.mode != .standalone {
             report.waitingForMajority = backplane.agreement?.awaitingMajority(of: shared) ?? []
         }
+        report.warnings += levelWarnings(for: running)
         report.shortenedRetention = shared.namespaces.shortenings(from: current)
         return report
     }

@@ -129,6 +129,9 @@ package enum ChangeRefusal: UInt8, Sendable {
     /// An erasure names an expired offset that may have been a change to a retained message, whose offset the outcome
     /// has. Since feature level 6.
     case mayBeChange
+    /// Stands for `expired` below feature level 6, where the log gives that answer for a retained message too, if the
+    /// message is not folded. The log never decides this.
+    case expiredOrUnfolded
 }
 
 extension PublishCommand {

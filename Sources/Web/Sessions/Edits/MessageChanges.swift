@@ -101,6 +101,13 @@ extension ChangeRefusal {
         case .wrongEpoch: return error(112, "wrong_epoch", "wrong epoch: the room has started a new history")
         case .unknown: return error(107, "unknown_message", "unknown message: the room has not reached this offset")
         case .expired: return error(107, "expired", "message expired: it is no longer retained")
+        case .expiredOrUnfolded:
+            return error(
+                107,
+                "expired",
+                "message expired, or it cannot be changed below feature level 6: it is older than editable = true, or "
+                    + "was dropped from memory (see vencejo status)"
+            )
         case .loading: return error(111, "loading", "try again: the room's earlier messages are still being loaded")
         case .notAMessage:
             return error(107, "not_a_message", "not a message: this is the offset of a change; use that of its message")

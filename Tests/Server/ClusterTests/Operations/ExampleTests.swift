@@ -49,7 +49,7 @@ extension RealProcesses {
         }
 
         @Test func `no retained message is missing from a folded read`() async throws {
-            let quick = ["spilled", "earlier", "filtered", "appended_bytes", "live_bytes"]
+            let quick = ["spilled", "earlier", "lower_levels", "filtered", "appended_bytes", "live_bytes"]
             try await run("Edits/folds.py", Effort.of(quick, thorough: quick + ["dropped", "costs"]))
         }
 
