@@ -97,7 +97,11 @@ def lower_levels(starter):
         starter.environment["VENCEJO_CLUSTER_HIGHEST_FEATURE_LEVEL"] = str(level)
         restart(starter)
 
+    text = re.sub(r"(?m)^(editable|client_edits) = .*", "", starter.base.read_text())
+    starter.base = starter.folder / "plain.toml"
+    starter.base.write_text(text)
     serve(starter, PLAIN, cluster_highest_feature_level=4)
+    assert "feature level 4." not in starter.run("vencejo", "status", check=False)
     api(starter, "publish", channel="chat:1", data="a")
     starter.configure(EDITABLE)
     for command in ["reload", "--dry-run"], ["reload"], ["status"]:

@@ -184,7 +184,7 @@ struct NodeReport: NodeReporting {
 
     func status() async -> StatusReport {
         let reports = await collect()
-        let configuration = node.configuration
+        let configuration = node.setup.live.running
         let partitions = reports.flatMap(\.broker.partitions).sorted { $0.id < $1.id }
         let readiness = unadmitted ?? NodeReport.readiness(reports.map(\.broker))
         let members = node.members.list.nodes

@@ -91,7 +91,8 @@ extension ChangeRefusal {
             return error(
                 108,
                 "not_editable",
-                "not editable: the room's namespace needs editable = true, which Redis mode lacks"
+                "not editable: the room's namespace needs editable = true, which takes effect once most nodes have "
+                    + "agreed on it, and which Redis mode lacks"
             )
         case .backendsOnly: return denied("backends_only", "the room's namespace needs client_edits = true")
         case .notOwn: return denied("not_own", "only the signed-in user who sent a message may change it")
