@@ -129,7 +129,7 @@ package struct BrokerSettings: Sendable {
     package var settleIn = Interval.seconds(3)
     /// Whether gossip reports the feature levels of the other members (`Broker.onNodesSeen`).
     package var gossips = false
-    /// The levels that the other founders said they support, if this process has founded the cluster with them.
+    /// The levels that the other founders said they support, if this node is a founder of a new cluster.
     package var founderLevels: [NodeID: UInt16] = [:]
     /// How often loads are measured and reported.
     package var loadInterval = Interval.seconds(1)

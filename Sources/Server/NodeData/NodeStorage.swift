@@ -27,6 +27,9 @@ package struct NodeStorage: Sendable {
     private let isElsewhere: Bool
     /// Nil if the node has not formed a cluster.
     package let formation: Formation?
+    /// See `FounderLevels`. Empty once the cluster has agreed on settings, because a founder may since have been
+    /// rolled back.
+    package let founderLevels: [NodeID: UInt16]
     /// The gossip keyring after its last change. Nil if it was never changed.
     package let keyring: [UInt8]?
     /// The cluster's records as the node last knew them.
@@ -156,6 +159,7 @@ package struct NodeStorage: Sendable {
         keyring = try store.readMeta(GossipKeyring.file)
         records = setup.isBackupViewer ? ClusterRecords() : try RecordsFile.read(in: store)
         agreed = try SettingsAgreement.load(from: store)
+        founderLevels = agreed == nil ? try FounderLevels.load(from: store) : [:]
         try NodeWatermarks.Start.check(store)
         // Every reason to refuse the directory comes before this.
         try store.beginWriting(&recovery.report)
@@ -231,7 +235,8 @@ package struct NodeStorage: Sendable {
     }
 
     /// Saves the cluster that the node has formed. From then on, the node belongs to it.
-    package func save(_ formation: Formation, _ members: MemberList) async throws {
+    package func save(_ formation: Formation, _ members: MemberList, levels: [NodeID: UInt16]) async throws {
+        if !levels.isEmpty { try await write(FounderLevels.file, FounderLevels.encode(levels)) }
         try await write(Formation.file, formation.encoded)
         try await write(MemberList.file, members.encoded)
     }

@@ -59,7 +59,9 @@ final class LevelRise {
             hasHadLeader: progress.hasHadLeader || context.replicas.control?.raft.leader != nil
         )
         if current != progress || !context.hearsMajority { (progress, waitingSince) = (current, context.now) }
-        if progress.level == FeatureLevel.initial, context.settings.gossips, waited >= LevelRise.gossipTimeout {
+        if progress.level != nil, context.control.agreed == nil, context.settings.gossips,
+            waited >= LevelRise.gossipTimeout
+        {
             seen.assume(context.settings.founderLevels)
         }
         if context.isForming, hasFormed { context.postToAllShards(.clusterHasFormed) }

@@ -47,7 +47,7 @@ struct KnownCluster: Sendable {
         if members == nil, !setup.joinsIfEmpty {
             let formed = Formation(found.founders ?? [setup.own.id: storage.identity.node], order: listed.map(\.id))
             let list = MemberList(nodes: self.founders(formed, nil, listed))
-            try await storage.save(formed, list)
+            try await storage.save(formed, list, levels: found.founderLevels)
             (formation, members) = (formed, list)
         }
         let standing: Introduction.Standing = members == nil ? .joining : .member
@@ -58,7 +58,7 @@ struct KnownCluster: Sendable {
                 ClusterNode(setup.own, storage.identity.node)
             ],
             voters: (formation?.expected ?? []).prefix(Broker.controlVotersMax).compactMap { formation?.members[$0] },
-            founderLevels: found.founderLevels,
+            founderLevels: found.founders == nil ? storage.founderLevels : found.founderLevels,
             isJoining: formation == nil,
             restoreNotice: notice
         )

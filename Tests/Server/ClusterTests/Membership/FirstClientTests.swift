@@ -52,6 +52,19 @@ extension RealProcesses {
             }
         }
 
+        @Test("founders that all crash at a low level reach the newest one without the third", arguments: [1, 2])
+        func crashedFounders(level: Int) async throws {
+            try await ProcessCluster.run(options) { cluster in
+                let pin = ["VENCEJO_CLUSTER_HIGHEST_FEATURE_LEVEL": "\(level)"]
+                for index in 0..<3 { try cluster.start(index, environment: pin) }
+                try await cluster.awaitReady()
+                for index in 0..<3 { await cluster.kill(index) }
+                for index in 0..<2 { try cluster.start(index) }
+                try await cluster.awaitReady([0, 1])
+                #expect(try await !isStale(cluster))
+            }
+        }
+
         @Test("a node that waits to join does not take its own feature level for the cluster's")
         func waitingToJoin() async throws {
             var options = options

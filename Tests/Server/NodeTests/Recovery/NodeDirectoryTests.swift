@@ -37,7 +37,9 @@ import Testing
         }
     }
 
-    @Test(arguments: ["identity", "incarnation", "formation", "members", "records", "settings", "starts"])
+    @Test(arguments: [
+        "identity", "incarnation", "formation", "founder-levels", "members", "records", "settings", "starts",
+    ])
     func `a damaged file stops the start, instead of counting as empty`(file: String) async throws {
         let scene = try NodeScene()
         try await scene.run { node in node.writer.writeMeta(file, [0xff]) { _ in } }

@@ -73,7 +73,7 @@ extension SimulatedCluster {
                 settings.isJoining = true
             }
             settings.featureLevel = node.supportedLevel
-            if node.life == 1, !node.isSpare, swarm.firstLevel >= FeatureLevel.introducedLevels {
+            if node.agreed == nil, !node.isSpare, swarm.firstLevel >= FeatureLevel.introducedLevels {
                 for founder in settings.nodes { settings.founderLevels[founder.id] = FeatureLevel.introducedLevels }
             }
             settings.agreedFeatureLevel = node.agreedLevel
