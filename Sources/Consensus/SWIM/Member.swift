@@ -55,8 +55,8 @@ package struct MemberMetadata: Equatable, Sendable {
     package let weight: UInt8
     /// The binary's version, for information only.
     package let version: String
-    /// The newest feature level that the node supports.
-    package let featureLevel: UInt16
+    /// The newest feature level that the node supports and allows.
+    package var featureLevel: UInt16
     /// The number of client connections.
     package var connections: UInt32
     /// The load of the node in percent.

@@ -105,18 +105,20 @@ package enum NodeWarnings {
 
     /// Says which members hold the feature level back, and which settings have no effect at that level.
     ///
-    /// - Parameter members: the other members' names, and the levels that gossip has reported for them.
+    /// - Parameter members: the other members' names, and the levels and versions that gossip has reported for them.
     package static func lowLevel(
         _ level: UInt16,
         _ configuration: ClusterConfiguration,
-        members: [(name: String, level: UInt16?)]
+        members: [(name: String, level: UInt16?, version: String?)]
     ) -> [String] {
         var warnings: [String] = []
         let wanted = min(Int(FeatureLevel.newest), configuration.cluster.highestFeatureLevel)
         let behind = members.filter { $0.level ?? 0 <= level }
         if configuration.gossips, level < wanted, !behind.isEmpty {
-            let reasons = behind.map {
-                "\($0.name) \($0.level == nil ? "has not been heard by gossip" : "needs an upgrade")"
+            let reasons = behind.map { (name: String, level: UInt16?, version: String?) -> String in
+                guard level != nil else { return "\(name) has not been heard by gossip" }
+                return version == BuildInfo.version
+                    ? "\(name) pins it with cluster.highest_feature_level" : "\(name) needs an upgrade"
             }
             warnings.append("the feature level stays at \(level): \(reasons.sorted().joined(separator: ", "))")
         }

@@ -214,7 +214,6 @@ import Testing
             auth.default_access auth.origins auth.token_audience auth.token_issuer
             log.sync = 'never'; keys.sync = 'never'; limits.max_size = 999; limits.max_queue = 1 => keys.sync \
             limits.max_size log.sync
-            cluster.highest_feature_level = 5 => cluster.highest_feature_level
             [[namespace]]; prefix = ''; subscribe_roles = ['r']; publish_roles = ['r']; anonymous_publish = true => \
             namespace.anonymous_publish namespace.publish_roles namespace.subscribe_roles
             """

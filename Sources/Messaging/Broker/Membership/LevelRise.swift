@@ -12,7 +12,7 @@ import Raft
 ///   ready until the level has settled (`ShardContext.awaitsLevel`).
 final class LevelRise {
     /// How long the next level may take in a new cluster, or in one without a control leader. It never comes if a
-    /// member's level is unknown, or if only the leader's file pins the level.
+    /// member's level is unknown, or if the leader runs a version that does not announce its pin.
     static let timeout = Interval.seconds(4)
     /// The same in a running cluster, whose other nodes may be serving clients meanwhile.
     private static let runningTimeout = Interval.seconds(1)

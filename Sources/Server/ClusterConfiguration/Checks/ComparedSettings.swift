@@ -10,7 +10,7 @@ extension ClusterConfiguration {
         "limits.rooms_per_connection", "log.sync", "resp.channel_prefix", "resp.max_bulk", "resp.sentinel_master",
         "lifecycle.room", "lifecycle.stream", "lifecycle.vacated_delay", "auth.default_access",
         "limits.cluster_connections_per_user", "limits.cluster_publishes_per_user", "auth.refresh_url",
-        "resp.split_key_events", "auth.refresh_leaves_channels", "cluster.highest_feature_level",
+        "resp.split_key_events", "auth.refresh_leaves_channels",
     ]
 
     /// The same for namespaces. The cluster agrees on their remaining settings.

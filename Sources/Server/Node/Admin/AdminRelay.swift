@@ -4,6 +4,7 @@ import Cluster
 import EventLoops
 import NIOCore
 import NodeData
+import NodeKit
 import PeerProtocol
 import Primitives
 import SWIM
@@ -79,7 +80,11 @@ final class AdminRelay: @unchecked Sendable {
         let found = AdminRelay.find(
             name,
             in: members.list,
-            level: { peer in seen.first { $0.node == peer }?.metadata.featureLevel },
+            level: { peer in
+                // A node of this version may announce less than it supports, because of its pin.
+                guard let metadata = seen.first(where: { $0.node == peer })?.metadata else { return nil }
+                return metadata.version == BuildInfo.version ? FeatureLevel.newest : metadata.featureLevel
+            },
             isLinked: { mesh.isUp($0) }
         )
         switch found {

@@ -37,10 +37,10 @@ struct ReloadRequest: Sendable {
         return report
     }
 
-    /// A node that has no agreed settings may not know the cluster's feature level either.
+    /// Level 1 is also what a node assumes until it knows its cluster.
     private func levelWarnings(for configuration: ClusterConfiguration) -> [String] {
-        guard let agreement = backplane.agreement, agreement.agreed != nil else { return [] }
-        return NodeWarnings.ineffectiveSettings(at: agreement.featureLevel(), configuration)
+        guard let level = backplane.agreement?.featureLevel(), level > FeatureLevel.initial else { return [] }
+        return NodeWarnings.ineffectiveSettings(at: level, configuration)
     }
 
     /// The dry run: reports what a reload would do, including how many clients would lose access and which rooms would

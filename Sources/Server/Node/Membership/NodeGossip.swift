@@ -72,7 +72,7 @@ final class NodeGossip: @unchecked Sendable {
             zone: own.zone,
             weight: UInt8(clamping: own.weight),
             version: BuildInfo.version,
-            featureLevel: FeatureLevel.newest,
+            featureLevel: NodeGossip.announcedLevel(node),
             isJoining: !node.members.hasThisNode
         )
         let keyring = try node.storage.keyring.map { try GossipKeyring(decoding: $0) } ?? GossipKeyring(configuration)
@@ -104,6 +104,13 @@ final class NodeGossip: @unchecked Sendable {
         )
         let known = node.storage.addresses.gossipSeeds(node.members.list, own: own.id)
         try gossip.join(seeds: node.setup.join + configuration.gossipSeeds + known)
+    }
+
+    /// A member announces its pin, so that it counts whichever node leads. A joining node announces what it supports,
+    /// because a pin below the cluster's level must not keep it out.
+    private static func announcedLevel(_ node: NodeRuntime) -> UInt16 {
+        guard node.members.hasThisNode else { return FeatureLevel.newest }
+        return min(FeatureLevel.newest, UInt16(node.configuration.cluster.highestFeatureLevel))
     }
 
     private static func address(_ literal: String, _ own: ClusterConfiguration.Node) -> GossipAddress? {
@@ -218,7 +225,9 @@ final class NodeGossip: @unchecked Sendable {
         metadata.isDraining = isDraining.withLock { $0 }
         // Once admitted, the node never asks to join again in this process. If it is removed from the cluster, it must
         // not be admitted again by itself.
-        if node.members.hasThisNode { metadata.isJoining = false }
+        if metadata.isJoining, node.members.hasThisNode {
+            (metadata.isJoining, metadata.featureLevel) = (false, NodeGossip.announcedLevel(node))
+        }
         if metadata != gossip.node.me.metadata { gossip.update(metadata) }
     }
 

@@ -265,7 +265,8 @@ struct NodeReport: NodeReporting {
                 node.members.list.featureLevel,
                 configuration,
                 members: members.filter { $0.id != node.identity.node }.map { member in
-                    (member.name, seen.first { $0.node == member.id }?.metadata.featureLevel)
+                    let metadata = seen.first { $0.node == member.id }?.metadata
+                    return (member.name, metadata?.featureLevel, metadata?.version)
                 }
             )
         }

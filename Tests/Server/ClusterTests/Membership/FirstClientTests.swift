@@ -65,6 +65,21 @@ extension RealProcesses {
             }
         }
 
+        @Test("the pin of one member holds the level, whichever node leads, and status names that member")
+        func singlePin() async throws {
+            try await ProcessCluster.run(options) { cluster in
+                for index in 0..<2 { try cluster.start(index) }
+                try cluster.start(2, environment: ["VENCEJO_CLUSTER_HIGHEST_FEATURE_LEVEL": "5"])
+                try await cluster.awaitReady()
+                let warning = "the feature level stays at 5: n3 pins it with cluster.highest_feature_level"
+                #expect(try await eventually(within: 30) { try await cluster.status(0).warnings.contains(warning) })
+                await cluster.stop(2)
+                #expect(try await cluster.status(0).featureLevel == 5)
+                try cluster.start(2)
+                #expect(try await eventually(within: 60) { try await cluster.status(0).featureLevel ?? 0 > 5 })
+            }
+        }
+
         @Test("a node that waits to join does not take its own feature level for the cluster's")
         func waitingToJoin() async throws {
             var options = options

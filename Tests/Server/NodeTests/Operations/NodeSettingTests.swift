@@ -2,6 +2,7 @@ import Broker
 import Cluster
 import ClusterConfiguration
 import Gateway
+import NodeKit
 import PeerProtocol
 import Primitives
 import Sessions
@@ -70,7 +71,9 @@ import Tokens
 
     @Test func `a low feature level is explained, unless it is wanted and costs nothing`() throws {
         func warnings(at level: UInt16, _ text: String = "") throws -> [String] {
-            let members: [(name: String, level: UInt16?)] = [("n2", FeatureLevel.newest), ("n3", level)]
+            let members: [(name: String, level: UInt16?, version: String?)] = [
+                ("n2", FeatureLevel.newest, BuildInfo.version), ("n3", level, "0.5.0"),
+            ]
             return NodeWarnings.lowLevel(level, try scene.configuration(text), members: members)
         }
         #expect(try warnings(at: 5) == ["the feature level stays at 5: n3 needs an upgrade"])
