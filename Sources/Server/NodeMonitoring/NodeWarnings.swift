@@ -113,6 +113,11 @@ package enum NodeWarnings {
     ) -> [String] {
         var warnings: [String] = []
         let wanted = min(Int(FeatureLevel.newest), configuration.cluster.highestFeatureLevel)
+        if wanted < level {
+            warnings.append(
+                "cluster.highest_feature_level = \(wanted) comes too late: the cluster is at level \(level)"
+            )
+        }
         let behind = members.filter { $0.level ?? 0 <= level }
         if configuration.gossips, level < wanted, !behind.isEmpty {
             let reasons = behind.map { (name: String, level: UInt16?, version: String?) -> String in

@@ -136,7 +136,7 @@ final class ControlLeader {
     }
 
     private func admitNext() -> Bool {
-        refused.formIntersection(seen.joining)
+        refused.formIntersection(seen.joining.filter(seen.contains))
         for node in seen.nodes {
             if let member = control.member(node.id) {
                 var wanted = node

@@ -5,10 +5,12 @@ import Primitives
 final class NodesSeen {
     /// Nodes that are alive, sorted by id.
     private(set) var nodes: [ClusterNode] = []
-    /// Which of them ask to join.
+    /// The nodes that ask to join, or did when they went down.
     private(set) var joining: [NodeID] = []
     /// The feature level that each node last reported.
     private var levels: [NodeID: UInt16] = [:]
+    /// Nodes that were last seen asking to join. Their reports leave out their pins.
+    private var provisional: Set<NodeID> = []
 
     func contains(_ id: NodeID) -> Bool { nodes.contains { $0.id == id } }
 
@@ -26,7 +28,9 @@ final class NodesSeen {
     private func commonLevel(in context: ShardContext, unreported: UInt16) -> UInt16 {
         var level = context.settings.wantedFeatureLevel
         for member in context.control.members where member.id != context.settings.node {
-            level = min(level, levels[member.id] ?? unreported)
+            // A new cluster must reach its level even if a node dies while it joins.
+            let mayHavePin = provisional.contains(member.id) && context.control.agreed != nil
+            level = min(level, mayHavePin ? unreported : levels[member.id] ?? unreported)
         }
         return max(level, context.control.featureLevel)
     }
@@ -47,6 +51,7 @@ final class NodesSeen {
         self.joining = joining
         let known = members.map(\.id) + nodes.map(\.id)
         for id in known { if let level = told[id] { levels[id] = level } }
+        provisional = provisional.filter { known.contains($0) && told[$0] == nil }.union(joining)
         if levels.count > known.count { levels = levels.filter { known.contains($0.key) } }
         return before != (self.nodes, self.joining, levels)
     }

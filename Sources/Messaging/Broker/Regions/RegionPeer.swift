@@ -87,7 +87,8 @@ final class RegionPeer {
             return "the primary is at feature level \(primary), and needs \(FeatureLevel.standby): upgrade it"
         }
         if standby < primary {
-            return "the standby is at feature level \(standby), and the primary at \(primary): upgrade the standby"
+            return "the standby is at feature level \(standby), and the primary at \(primary): upgrade the standby, or "
+                + "unpin its cluster.highest_feature_level"
         }
         if state.isSource == hello.state.isSource, state.peer == nil || state.generation == hello.state.generation {
             return state.isSource

@@ -176,7 +176,7 @@ final class NodeGossip: @unchecked Sendable {
                     weight: Int(metadata.weight)
                 )
             },
-            joining: alive.filter(\.metadata.isJoining).map(\.node),
+            joining: members.filter(\.metadata.isJoining).map(\.node),
             levels: Dictionary(members.map { ($0.node, $0.metadata.featureLevel) }) { min($0, $1) }
         )
         redirect(alive)

@@ -265,7 +265,7 @@ struct NodeReport: NodeReporting {
                 node.members.list.featureLevel,
                 configuration,
                 members: members.filter { $0.id != node.identity.node }.map { member in
-                    let metadata = seen.first { $0.node == member.id }?.metadata
+                    let metadata = seen.first { $0.node == member.id && !$0.metadata.isJoining }?.metadata
                     return (member.name, metadata?.featureLevel, metadata?.version)
                 }
             )

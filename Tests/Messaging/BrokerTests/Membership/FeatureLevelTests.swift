@@ -77,6 +77,24 @@ import Testing
         #expect(levels(cluster, [1, 2]) == [2, 2], "n3 can follow to 2, not to 3")
     }
 
+    @Test("a new member's level counts only once it has stopped asking to join, because it may have a pin")
+    func joinerWithPin() throws {
+        let cluster = try MiniCluster(partitions: 1) { if $0.node == NodeID(3) { $0.highestFeatureLevel = 5 } }
+        cluster.announceLevels([1: 6, 2: 6, 3: 5])
+        cluster.run(milliseconds: 4000)
+        let context = cluster.broker(1).context
+        let members = context.control.members
+        let seen = NodesSeen()
+        func supported(alive: [ClusterNode], joining: [NodeID]) -> UInt16 {
+            let levels = Dictionary(uniqueKeysWithValues: alive.map { ($0.id, UInt16(6)) })
+            _ = seen.update(alive, joining: joining, levels: levels, members: members)
+            return seen.supportedLevel(in: context)
+        }
+        #expect(supported(alive: members, joining: [NodeID(3)]) == 5)
+        #expect(supported(alive: members.filter { $0.id != NodeID(3) }, joining: []) == 5, "it has died meanwhile")
+        #expect(supported(alive: members, joining: []) == 6)
+    }
+
     @Test("an operator who holds the level back can roll back to the older version")
     func held() throws {
         let cluster = try MiniCluster(nodes: 3, partitions: 2) {

@@ -81,6 +81,7 @@ import Tokens
         #expect(try warnings(at: 1, "gossip.enabled = false\ncluster.replication_factor = 1").isEmpty)
         let pinned = "cluster.highest_feature_level = 3\n"
         #expect(try warnings(at: 3, pinned + "key_category = [{ prefix = 'p:', ttl = '1m' }]").isEmpty)
+        #expect(try warnings(at: 4, pinned).map { $0.hasSuffix("too late: the cluster is at level 4") } == [true])
         let rules = "key_category = [{ prefix = 'p:', invalidated_by = ['releases'] }]"
         #expect(try warnings(at: 3, pinned + rules).map { $0.hasPrefix("the invalidation rules") } == [true])
         #expect(try warnings(at: 4, "cluster.highest_feature_level = 4\n" + rules).isEmpty)
