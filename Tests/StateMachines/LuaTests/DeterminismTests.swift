@@ -76,8 +76,13 @@ import Testing
         )
         let first = try interpreter.run(script).string?.text
         #expect(try interpreter.run(script).string?.text == first)
-        #expect(try LuaInterpreter(LuaEnvironment()).run(script).string?.text == first)
+        #expect(try resultInNewInterpreter(of: script) == first)
         #expect(first?.hasPrefix("table: 0x000000100001function: 0x000000100002table: 0x000000100003") == true)
+    }
+
+    /// A result lives in its interpreter's heap, so it has to be copied before the interpreter is freed.
+    private func resultInNewInterpreter(of script: LuaScript) throws -> String? {
+        try withExtendedLifetime(LuaInterpreter(LuaEnvironment())) { try $0.run(script).string?.text }
     }
 
     @Test("pairs goes through the array first, and then through the other keys in the order of their insertion")
@@ -93,7 +98,7 @@ import Testing
                 """.utf8
             )
         )
-        #expect(try LuaInterpreter(LuaEnvironment()).run(script).string?.text == "1 2 3 z m 10 b true a")
+        #expect(try resultInNewInterpreter(of: script) == "1 2 3 z m 10 b true a")
     }
 
     @Test("math.random depends on what the host gives")
