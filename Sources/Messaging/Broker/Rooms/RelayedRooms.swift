@@ -274,11 +274,12 @@ final class RelayedRooms {
     /// Returns the message that tells hubs that the room has a new epoch. The hubs then ask their clients to subscribe
     /// again.
     ///
-    /// With two regions, the new epoch may already have messages, for example after a forced promotion. The notice then
-    /// also gives the offset at which the old epoch ended. A client that resubscribes without a position continues from
-    /// that offset, and so gets those messages.
+    /// The new epoch may already have messages: after a forced promotion, or because the room was created while this
+    /// node was cut off, and deleting another room had changed its epoch. The notice then also gives the offset at
+    /// which the old epoch ended. A client that resubscribes without a position continues from there, and gets them.
     private func resetNotice(for room: Room, _ reply: FetchReply) -> HubMessage {
-        guard context.control.region != nil else { return .roomReset(reply.room) }
+        let isNewRoom = room.next == 1 && reply.lineage.isEmpty
+        guard context.control.region != nil || isNewRoom else { return .roomReset(reply.room) }
         let position = Position(epoch: reply.head.epoch, offset: reply.lineage.end(of: room.epoch))
         return .roomRestarted(reply.room, newAfter: position)
     }
