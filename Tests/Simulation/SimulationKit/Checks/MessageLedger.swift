@@ -1,3 +1,5 @@
+import Broker
+import Hubs
 import Primitives
 import Rooms
 
@@ -70,7 +72,8 @@ final class MessageLedger {
         }
         record(message, life, offset)
         sequences[room, default: []].append(message)
-        if let mistake = tables.take(publication, in: room), !simulation.mayHaveLostWrites {
+        let limits = simulation.swarm.broker.hub.namespaces.limits
+        if let mistake = tables.take(publication, in: room, limits: limits), !simulation.mayHaveLostWrites {
             simulation.fail("\(room): \(mistake)")
         }
     }

@@ -12,7 +12,8 @@ struct TableModel {
 
     /// The offset of each key's publication, by room.
     private var tables: [RoomName: [[UInt8]: UInt64]] = [:]
-    private(set) var deadLettered: Set<ArraySlice<UInt8>> = []
+    /// When each message last became a dead letter.
+    private(set) var deadLettered: [ArraySlice<UInt8>: Timestamp] = [:]
 
     static func apply(_ publication: Publication, to table: inout [[UInt8]: UInt64]) {
         guard let body = try? MessageBody(decoding: publication.body), let key = body.key else { return }
@@ -20,14 +21,17 @@ struct TableModel {
     }
 
     /// Returns what is wrong with the publication.
-    mutating func take(_ publication: Publication, in room: RoomName) -> String? {
+    mutating func take(_ publication: Publication, in room: RoomName, limits: RoomLimits) -> String? {
         guard room == TableModel.deadLetters || MessageBody.key(of: publication.body) != nil,
             let body = try? MessageBody(decoding: publication.body)
         else { return nil }
         let text = String(decoding: body.payload, as: UTF8.self)
         guard let key = body.key else {
             let message = body.payload.firstRange(of: #""pub":"#.utf8).map { body.payload[$0.upperBound...] } ?? []
-            return deadLettered.insert(message).inserted ? nil : "duplicate dead letter: \(text)"
+            // A clock that jumps ahead can end the idempotency window before a crashed node has moved the cursor.
+            let last = deadLettered.updateValue(publication.timestamp, forKey: message)
+            guard let last, publication.timestamp < last + limits.keyWindow else { return nil }
+            return "duplicate dead letter: \(text)"
         }
         defer { TableModel.apply(publication, to: &tables[room, default: [:]]) }
         guard room == LifecycleCheck.room, !text.contains("node_down"), !text.contains("prefix_adopted") else {

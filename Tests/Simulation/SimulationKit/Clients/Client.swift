@@ -74,7 +74,7 @@ final class Connection {
         let level = broker.featureLevel
         // A standby holds its primary back.
         let expected = node.cluster.simulation.clusters.map(\.swarm.firstLevel).min() ?? 0
-        if level < expected || level >= FeatureLevel.sharedSettings && broker.control.agreed == nil {
+        if level < expected || expected >= FeatureLevel.sharedSettings && broker.control.agreed == nil {
             node.cluster.fail("node \(node.id) admits a client at level \(level), before the cluster has formed")
         }
     }

@@ -179,6 +179,8 @@ extension SimulatedCluster {
                 if case .corrupt = error {
                     sometimes.note(.readFailed)
                     if !node.wasTampered { fail("node \(node.id), read: \(error), but no damage was injected") }
+                    // The oracle ignores a faulty replica, which may be the only one that knows the newest commit.
+                    oracle.examine(node, group)
                     broker.onEntriesRead(token: token, nil)
                 } else {
                     storageFailed(error, node, "read")
