@@ -53,7 +53,7 @@ package struct MemberMetadata: Equatable, Sendable {
     package let zone: String
     /// Relative share of the partitions, 1...100.
     package let weight: UInt8
-    /// The binary's version, for information only.
+    /// The binary's version.
     package let version: String
     /// The newest feature level that the node supports and allows.
     package var featureLevel: UInt16

@@ -27,8 +27,7 @@ package struct NodeStorage: Sendable {
     private let isElsewhere: Bool
     /// Nil if the node has not formed a cluster.
     package let formation: Formation?
-    /// See `FounderLevels`. Empty once the cluster has agreed on settings, because a founder may since have been
-    /// rolled back.
+    /// See `FounderLevels`. Empty once the cluster has formed.
     package let founderLevels: [NodeID: UInt16]
     /// The gossip keyring after its last change. Nil if it was never changed.
     package let keyring: [UInt8]?
@@ -240,6 +239,9 @@ package struct NodeStorage: Sendable {
         try await write(Formation.file, formation.encoded)
         try await write(MemberList.file, members.encoded)
     }
+
+    /// From now on, a founder may get a pin or be rolled back.
+    package func forgetFounderLevels() { writer.writeMeta(FounderLevels.file, FounderLevels.encode([:])) { _ in } }
 
     /// Saves the node's new location, if any, and makes this directory the original. Called when the node enters its
     /// cluster.

@@ -121,9 +121,9 @@ package enum NodeWarnings {
         let behind = members.filter { $0.level ?? 0 <= level }
         if configuration.gossips, level < wanted, !behind.isEmpty {
             let reasons = behind.map { (name: String, level: UInt16?, version: String?) -> String in
-                guard level != nil else { return "\(name) has not been heard by gossip" }
-                return version == BuildInfo.version
-                    ? "\(name) pins it with cluster.highest_feature_level" : "\(name) needs an upgrade"
+                guard level != nil, let version else { return "\(name) has not been heard by gossip" }
+                return BuildInfo.isNewer(than: version)
+                    ? "\(name) needs an upgrade" : "\(name) pins it with cluster.highest_feature_level"
             }
             warnings.append("the feature level stays at \(level): \(reasons.sorted().joined(separator: ", "))")
         }

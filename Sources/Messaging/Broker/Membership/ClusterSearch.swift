@@ -22,7 +22,7 @@ package struct Introduction: Equatable, Sendable {
     package var isAsking: Bool
     /// 48 bits of the cluster's id, or 0 if the node knows none.
     package var cluster: UInt64
-    /// The node gossips, and supports `FeatureLevel.introducedLevels`. The field has no room for a number.
+    /// The node gossips, and supports and allows `FeatureLevel.introducedLevels`. There is no room for a number.
     package var vouchesForLevel = false
 
     package init(standing: Standing, isAsking: Bool = false, cluster: ClusterID? = nil) {

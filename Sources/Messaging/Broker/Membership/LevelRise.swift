@@ -64,7 +64,10 @@ final class LevelRise {
         {
             seen.assume(context.settings.founderLevels)
         }
-        if context.isForming, hasFormed { context.postToAllShards(.clusterHasFormed) }
+        if context.isForming, hasFormed {
+            context.postToAllShards(.clusterHasFormed)
+            if !context.settings.founderLevels.isEmpty { context.output.decisions.append(.formed) }
+        }
         if context.awaitsLevel, hasSettled { context.postToAllShards(.levelHasSettled) }
     }
 

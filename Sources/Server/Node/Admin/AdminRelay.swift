@@ -81,9 +81,8 @@ final class AdminRelay: @unchecked Sendable {
             name,
             in: members.list,
             level: { peer in
-                // A node of this version may announce less than it supports, because of its pin.
                 guard let metadata = seen.first(where: { $0.node == peer })?.metadata else { return nil }
-                return metadata.version == BuildInfo.version ? FeatureLevel.newest : metadata.featureLevel
+                return BuildInfo.isNewer(than: metadata.version) ? metadata.featureLevel : FeatureLevel.newest
             },
             isLinked: { mesh.isUp($0) }
         )
@@ -118,7 +117,8 @@ final class AdminRelay: @unchecked Sendable {
     ) -> Result<NodeID, Obstacle> {
         guard let peer = list.nodes.first(where: { $0.name == name })?.id else {
             let known = list.nodes.map(\.name).sorted().joined(separator: ", ")
-            return .failure(Obstacle(status: 404, reason: "knows no node \(name), only \(known)"))
+            let reason = known.isEmpty ? "has not joined a cluster yet" : "knows no node \(name), only \(known)"
+            return .failure(Obstacle(status: 404, reason: reason))
         }
         guard isLinked(peer) else { return .failure(Obstacle(status: 502, reason: "has no link to \(name)")) }
         guard max(list.featureLevel, level(peer) ?? 0) >= AdminRelay.featureLevel else {

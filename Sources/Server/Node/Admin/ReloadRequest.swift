@@ -37,9 +37,8 @@ struct ReloadRequest: Sendable {
         return report
     }
 
-    /// Level 1 is also what a node assumes until it knows its cluster.
     private func levelWarnings(for configuration: ClusterConfiguration) -> [String] {
-        guard let level = backplane.agreement?.featureLevel(), level > FeatureLevel.initial else { return [] }
+        guard let level = backplane.agreement?.featureLevel() else { return [] }
         return NodeWarnings.ineffectiveSettings(at: level, configuration)
     }
 

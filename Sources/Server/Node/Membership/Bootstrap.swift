@@ -26,7 +26,7 @@ final class Bootstrap: @unchecked Sendable {
     private var own: Introduction
     /// This node's name.
     private let name: String
-    private let gossips: Bool
+    private let vouchesForLevel: Bool
     /// The search has ended, and the brokers are made from what it has found.
     private var hasEntered = false
     /// Why the process is about to exit.
@@ -41,14 +41,14 @@ final class Bootstrap: @unchecked Sendable {
 
     private static let keptMax = 1024
 
-    init(search: ClusterSearch, _ storage: NodeStorage, name: String, gossips: Bool, _ logger: Logger) {
+    init(search: ClusterSearch, _ storage: NodeStorage, name: String, vouchesForLevel: Bool, _ logger: Logger) {
         self.search = search
         self.storage = storage
         self.logger = logger
         members = storage.members
         own = search.introduction
         self.name = name
-        self.gossips = gossips
+        self.vouchesForLevel = vouchesForLevel
     }
 
     /// Returns why a node is refused although it knows the secret, or nil if it is accepted.
@@ -76,7 +76,7 @@ final class Bootstrap: @unchecked Sendable {
     /// What this node says about itself from now on. Returns the bits for its handshakes.
     func introduce(_ introduction: Introduction) -> UInt64 {
         own = introduction
-        own.vouchesForLevel = gossips
+        own.vouchesForLevel = vouchesForLevel
         return own.bits
     }
 

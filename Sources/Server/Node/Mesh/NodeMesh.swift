@@ -39,7 +39,9 @@ final class NodeMesh: Sendable {
         let configuration = setup.configuration
         let own = setup.own
         let search = ClusterSearch(setup, storage, now: MonotonicClock.now())
-        let bootstrap = Bootstrap(search: search, storage, name: own.id, gossips: configuration.gossips, setup.logger)
+        let vouches =
+            configuration.gossips && configuration.cluster.highestFeatureLevel >= FeatureLevel.introducedLevels
+        let bootstrap = Bootstrap(search: search, storage, name: own.id, vouchesForLevel: vouches, setup.logger)
         var settings = try MeshSettings(
             configuration.mesh,
             keepalive: configuration.liveness.keepalive,

@@ -212,7 +212,7 @@ struct NodeReport: NodeReporting {
             diskHealthy: reports.allSatisfy { $0.broker.disk == .well },
             controlLeader: name(reports.first?.broker.controlLeader),
             placementEpoch: reports.map(\.broker.placementVersion).max() ?? 0,
-            featureLevel: (reports.first?.broker.featureLevel).map(Int.init),
+            featureLevel: node.members.list.nodes.isEmpty ? nil : (reports.first?.broker.featureLevel).map(Int.init),
             connections: connections,
             sessions: reports.sum(\.broker.sessions),
             publishesAccepted: reports.sum(\.broker.counters.publishesAccepted)

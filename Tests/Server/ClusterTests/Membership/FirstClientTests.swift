@@ -1,3 +1,5 @@
+import Admin
+import Foundation
 import RESP
 import TestKit
 import Testing
@@ -52,16 +54,45 @@ extension RealProcesses {
             }
         }
 
-        @Test("founders that all crash at a low level reach the newest one without the third", arguments: [1, 2])
-        func crashedFounders(level: Int) async throws {
+        @Test("founders that all crash right after they have met reach the newest level without the third")
+        func crashedFounders() async throws {
             try await ProcessCluster.run(options) { cluster in
-                let pin = ["VENCEJO_CLUSTER_HIGHEST_FEATURE_LEVEL": "\(level)"]
-                for index in 0..<3 { try cluster.start(index, environment: pin) }
-                try await cluster.awaitReady()
+                // Without gossip between them, they stay at level 1 for a second.
+                for index in 0..<3 {
+                    try cluster.start(
+                        index,
+                        environment: ["VENCEJO_GOSSIP_KEYS": String(repeating: "\(index)", count: 64)]
+                    )
+                }
+                let files = cluster.nodes.map { "\($0.data)/meta/members" }
+                try #require(try await eventually(within: 60) { files.allSatisfy(FileManager.default.fileExists) })
                 for index in 0..<3 { await cluster.kill(index) }
                 for index in 0..<2 { try cluster.start(index) }
                 try await cluster.awaitReady([0, 1])
                 #expect(try await !isStale(cluster))
+            }
+        }
+
+        @Test(
+            "a founder's pin holds the level while that founder is down, and the others restart",
+            arguments: [false, true]
+        )
+        func pinnedFounder(isPinnedLater: Bool) async throws {
+            try await ProcessCluster.run(options) { cluster in
+                let pin = ["VENCEJO_CLUSTER_HIGHEST_FEATURE_LEVEL": "2"]
+                for index in 0..<3 {
+                    try cluster.start(index, environment: index == (isPinnedLater ? 0 : 2) ? pin : [:])
+                }
+                try await cluster.awaitReady()
+                if isPinnedLater {
+                    await cluster.stop(2)
+                    try cluster.start(2, environment: pin)
+                    try await cluster.awaitReady()
+                }
+                for index in 0..<3 { await cluster.kill(index) }
+                for index in 0..<2 { try cluster.start(index) }
+                try await cluster.awaitReady([0, 1])
+                #expect(try await cluster.status(0).featureLevel == 2)
             }
         }
 
@@ -87,11 +118,12 @@ extension RealProcesses {
             try await ProcessCluster.run(options) { cluster in
                 try cluster.start(2, join: 0)
                 try #require(try await eventually(within: 60) { (try? await cluster.status(2)) != nil })
-                #expect(try await !cluster.status(2).warnings.contains { $0.contains("feature level") })
+                let status = try await cluster.status(2)
+                #expect(status.featureLevel == nil && !status.warnings.contains { $0.contains("feature level") })
             }
         }
 
-        @Test("a founder without gossip keeps the level at 1, and status says so and what it costs")
+        @Test("a founder without gossip keeps the level at 1, and status and reload say what that costs")
         func withoutGossip() async throws {
             try await ProcessCluster.run(options) { cluster in
                 for index in 0..<2 { try cluster.start(index) }
@@ -101,6 +133,8 @@ extension RealProcesses {
                 #expect(warnings.contains("the feature level stays at 1: n3 has not been heard by gossip"))
                 #expect(warnings.contains { $0.hasPrefix("key categories have no effect at feature level 1") })
                 #expect(try await cluster.status(2).warnings.contains { $0.hasSuffix("gossip.enabled = false") })
+                let reload = try await ReloadReport(json: cluster.admin(0).post("/reload", timeout: .seconds(30)))
+                #expect(reload.warnings.contains { $0.hasPrefix("key categories have no effect at feature level 1") })
             }
         }
     }

@@ -87,6 +87,12 @@ import Tokens
         #expect(try warnings(at: 4, "cluster.highest_feature_level = 4\n" + rules).isEmpty)
     }
 
+    @Test(arguments: [BuildInfo.version, "0.10.0", "12.0.0-rc1"])
+    func `a member of this or a later version holds the level back only by its pin`(version: String) throws {
+        let warnings = NodeWarnings.lowLevel(5, try scene.configuration(""), members: [("n2", 5, version)])
+        #expect(warnings == ["the feature level stays at 5: n2 pins it with cluster.highest_feature_level"])
+    }
+
     @Test func `each shared setting that differs is named with both values, unless it may be a secret`() async throws {
         let text = """
             keys = { max_memory = '2MiB', max_memory_policy = 'allkeys-lru', ack = 'owner' }

@@ -99,7 +99,7 @@ import Testing
             #expect(node.members.list.gossip.values.map(\.host) == ["192.0.2.2"])
             #expect(node.storage.incarnation == 2)
             let search = ClusterSearch(node.setup, node.storage, now: .zero)
-            let bootstrap = Bootstrap(search: search, node.storage, name: "n1", gossips: true, node.logger)
+            let bootstrap = Bootstrap(search: search, node.storage, name: "n1", vouchesForLevel: true, node.logger)
             for (id, reason) in [2: "admitted", 5: "replaced", 3: "given up", 4: "(yet)"] as [UInt64: String] {
                 #expect((bootstrap.refusal(hello(id == 4 ? "n4" : "n2", NodeID(id))) ?? "admitted").contains(reason))
             }

@@ -72,8 +72,13 @@ extension SimulatedCluster {
                 settings.controlVoters = []
                 settings.isJoining = true
             }
-            settings.featureLevel = node.supportedLevel
-            if node.agreed == nil, !node.isSpare, swarm.firstLevel >= FeatureLevel.introducedLevels {
+            // Some nodes hold the level back with a pin instead of an old binary.
+            if SplitMix64.mix(seed &+ 8 &+ UInt64(node.index)) % 3 == 0 {
+                settings.highestFeatureLevel = node.supportedLevel
+            } else {
+                settings.featureLevel = node.supportedLevel
+            }
+            if node.agreed == nil, !node.hasFormed, !node.isSpare, swarm.firstLevel >= FeatureLevel.introducedLevels {
                 for founder in settings.nodes { settings.founderLevels[founder.id] = FeatureLevel.introducedLevels }
             }
             settings.agreedFeatureLevel = node.agreedLevel
@@ -410,6 +415,7 @@ extension SimulatedCluster {
             node.agreedLevel = max(node.agreedLevel, level)
             if members.count > 1 { node.hasHadPeers = true }
         case .records(let records, let overrules): node.records.adopt(records, overrules: overrules, at: node)
+        case .formed: node.hasFormed = true
         case .cluster, .leave: break
         }
     }

@@ -64,6 +64,7 @@ final class SimulatedNode {
     var lossyPeers: [NodeID] = []
     /// The highest feature level that its binary supports.
     var supportedLevel: UInt16
+    var hasFormed = false
     /// The feature level of the cluster, as the node keeps it for its next start.
     var agreedLevel: UInt16 = 1
     /// The only member of a cluster starts with its own file, as in `BrokerShards`.
