@@ -128,6 +128,8 @@ package enum FeatureLevel {
     @inlinable package static var keptTails: UInt16 { 5 }
     /// Pulses say whether most of the sender's links are lossy.
     @inlinable package static var lossyLinks: UInt16 { 5 }
+    /// An owner always tells a relay that registers with a former epoch where that epoch ended.
+    @inlinable package static var epochEnds: UInt16 { 5 }
     /// Namespaces can be editable: messages are changed, and read folded.
     @inlinable package static var edits: UInt16 { 5 }
 

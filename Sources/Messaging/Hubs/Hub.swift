@@ -273,8 +273,7 @@ package final class Hub {
             }
         case .fetched(let token, let room, let result): fetched(result, of: room, number: token)
         case .resumed(let room, let epoch, let next): delivery.resume(room, epoch: epoch, next: next)
-        case .roomReset(let room): registrations.reset(room)
-        case .roomRestarted(let room, let position): registrations.restart(room, newAfter: position)
+        case .roomReset(let room, let change): registrations.restart(room, change)
         case .outage(let lost, let found): stranded.note(lost: lost, found: found)
         case .counted(let token): if !subscribes.startCounted(number: token) { patterns.confirm(token) }
         case .cursorsSaved(let token): acknowledgements.noteSaved(token)
@@ -359,6 +358,11 @@ package final class Hub {
     /// The connection's queue is full. Live messages of this stored room will be read from the log later.
     package func pause(_ session: SessionID, _ room: HubRoomID, nextOffset: UInt64) {
         catchUp.pause(session, in: room, nextOffset: nextOffset)
+    }
+
+    /// The connection was told to resubscribe, and has discarded the room's queued messages from `nextOffset` on.
+    package func rewindRenewal(_ session: SessionID, _ room: RoomName, nextOffset: UInt64) {
+        subscribes.rewindRenewal(of: session, in: room, to: nextOffset)
     }
 
     /// The connection's queue has space again.
@@ -653,7 +657,7 @@ package final class Hub {
     package func receiveFromRedis(_ message: HubMessage) {
         switch message {
         case .registered(let room, _, _, _), .publications(let room, _, _), .resumed(let room, _, _),
-            .roomReset(let room):
+            .roomReset(let room, _):
             // A session must not see a stored message that reaches Redis after the final copy pass.
             if router.route == .redis || !stores(room) { receive(message) }
         default: receive(message)

@@ -15,9 +15,7 @@ package enum HubMessage: Sendable {
     /// delivered are lost.
     case resumed(RoomName, epoch: UInt64, next: UInt64)
     /// The room's history has restarted in a new epoch.
-    case roomReset(RoomName)
-    /// Like `roomReset`, but the messages of the new epoch after this position are known to be new to all subscribers.
-    case roomRestarted(RoomName, newAfter: Position)
+    case roomReset(RoomName, EpochChange)
     /// During an `Outage`: the node cannot serve the partitions in `lost`. That no longer holds for those in `found`.
     case outage(lost: Set<PartitionID>, found: Set<PartitionID>)
     case counted(token: UInt64)

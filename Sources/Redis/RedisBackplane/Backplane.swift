@@ -378,10 +378,10 @@ package final class Backplane {
         }
         // The room stays in the `opening` state until the renewal has finished.
         guard !renewal.isNeeded(for: stream, room: room) else { return renewal.start(for: name, then: .open) }
-        let isSameEpoch = room.epoch == stream.head.epoch
+        let lastEpoch = room.epoch
         room.finishOpening(stream, at: context.now)
         retention.onOpened(room, stream)
-        readers.onOpened(room, head: stream.head, isSameEpoch: isSameEpoch)
+        readers.onOpened(room, stream, lastEpoch: lastEpoch)
         appender.flush(room)
     }
 

@@ -228,7 +228,10 @@ class ClientSession: SessionDefaults {
         guard let row = row(of: name) else { return }
         let membership = memberships.remove(at: row)
         departed(from: membership)
-        if membership.room >= 0 { forget(membership.room) }
+        // Best-effort messages have the offset 0.
+        if membership.room >= 0, let next = forget(membership.room), next > 0 {
+            edge.broker.rewindRenewal(id, name, nextOffset: next)
+        }
         heartbeat.left(namespace: membership.namespace)
         dialect?.lost(membership)
         connection.releasePermit(inNamespace: membership.namespace, keeping: memberships)

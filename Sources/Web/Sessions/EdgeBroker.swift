@@ -51,6 +51,8 @@ package protocol SessionBroker: AnyObject {
     /// more until `sessionWritable`. The offset is needed because a turn's output may contain several broadcasts. The
     /// broker's own position is then ahead of what the connection got.
     func pause(_ session: SessionID, _ room: HubRoomID, nextOffset: UInt64)
+    /// After `.resubscribe`: the session has discarded the room's queued messages from `nextOffset` on.
+    func rewindRenewal(_ session: SessionID, _ room: RoomName, nextOffset: UInt64)
 
     /// The slots of the sessions that get `.broadcast`.
     func liveSubscribers(of room: HubRoomID) -> [UInt32]

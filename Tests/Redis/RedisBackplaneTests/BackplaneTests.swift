@@ -329,7 +329,8 @@ import Testing
         scene.connect()
         scene.step(600)
         scene.open(epoch: 60, next: 3)
-        guard case .roomReset(RoomName("r"))? = scene.hubMessages().first else { return #expect(Bool(false)) }
+        let change = EpochChange(newAfter: Position(epoch: 60, offset: 0), sharesHistory: false)
+        guard case .roomReset(RoomName("r"), change)? = scene.hubMessages().first else { return #expect(Bool(false)) }
         scene.core.receive(.unregister(hub: 1, partition, RoomName("r"), count: 1))
         scene.core.receive(.register(hub: 1, partition, RoomName("r"), count: 1))
         scene.open(epoch: 60, next: 3)

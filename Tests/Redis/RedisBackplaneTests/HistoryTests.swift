@@ -68,6 +68,8 @@ import Testing
             expectDistinct(nodes, "\(order)")
             let new = nodes[0].head?.epoch ?? 0
             #expect(new > old && nodes.allSatisfy { $0.head?.epoch == new && $0.resets == 1 }, "\(order)")
+            let change = EpochChange(newAfter: Position(epoch: new, offset: 7))
+            #expect(nodes.allSatisfy { $0.change == change }, "\(order)")
             let reply = nodes[1].history(from: 1)
             #expect(reply?.publications.map(\.offset) == Array(1...11), "what has survived is kept: \(order)")
             // Nodes that knew the new epoch before a message was published receive it live. The others find it in the
@@ -120,6 +122,45 @@ import Testing
             #expect(nodes[0].history(from: 1)?.publications.map(\.offset) == Array(1...9))
             expectDistinct(nodes, "interrupted")
         }
+    }
+
+    @Test("subscribers of a node that has missed a whole epoch continue where their own one ended")
+    func missedEpoch() {
+        let (nodes, replica, _) = failover()
+        nodes[0].connect(replica)
+        nodes[0].publish("other 8")
+        nodes[0].lose()
+        let third = replica.replica("a third process")
+        third.promote("h3")
+        for node in nodes { node.connect(third) }
+        for node in nodes { node.pass(1000) }
+        let epoch = nodes[0].head?.epoch ?? 0
+        #expect(nodes.map(\.change) == [8, 7].map { EpochChange(newAfter: Position(epoch: epoch, offset: $0)) })
+    }
+
+    @Test(
+        "subscribers continue with the first epoch that is newer than theirs",
+        arguments: [(40, 0, false), (50, 7, true), (60, 7, false), (95, 12, false)] as [(UInt64, UInt64, Bool)]
+    )
+    func firstNewer(epoch: UInt64, end: UInt64, sharesHistory: Bool) {
+        let lineage = StreamLineage(StreamLineage.Epoch(90, start: 7), former: [StreamLineage.Epoch(50, start: 0)])
+        let expected = EpochChange(newAfter: Position(epoch: 90, offset: end), sharesHistory: sharesHistory)
+        #expect(lineage.change(from: epoch, lastOffset: 12) == expected)
+    }
+
+    @Test("subscribers whose epoch is lost altogether continue with the new one, whatever their offsets")
+    func lostEpoch() {
+        let (nodes, replica, _) = failover()
+        let (node, other) = (nodes[0], replica.replica("a third process"))
+        node.connect(replica)
+        node.pass(1000)
+        node.lose()
+        other.promote("h3")
+        node.wall += 1000
+        node.connect(other)
+        node.pass(1000)
+        let start = Position(epoch: node.head?.epoch ?? 0, offset: 7)
+        #expect(node.resets == 2 && node.change == EpochChange(newAfter: start, sharesHistory: false))
     }
 
     @Test("an append to the old epoch keeps its offset before the renewal, and is rejected after it")

@@ -239,7 +239,7 @@ final class RoutedNode {
             }
         case .hub(_, let message):
             messages.append(message)
-            if case .roomReset(let room) = message { subscribe(room.description) }
+            if case .roomReset(let room, _) = message { subscribe(room.description) }
         default: break
         }
     }

@@ -102,6 +102,8 @@ final class ModelNode {
     private(set) var heard: [Heard] = []
     private(set) var acknowledged: [Heard] = []
     private(set) var resets = 0
+    /// Where subscribers without a position were last told to continue.
+    private(set) var change: EpochChange?
     private(set) var replies: [FetchReply] = []
     private(set) var disconnects: [String] = []
     /// The room's epoch and next offset, as the hub was told when it registered.
@@ -116,7 +118,7 @@ final class ModelNode {
     private var payloads: [UInt64: String] = [:]
     private var commands: UInt64 = 0
     private var now = Instant(nanoseconds: 1_000_000_000)
-    private var wall: Timestamp
+    var wall: Timestamp
 
     init(_ name: String, room: String = "r", wall: Timestamp = 1000, retention: UInt64 = 0) {
         var settings = BackplaneSettings()
@@ -268,8 +270,9 @@ final class ModelNode {
     private func hear(_ message: HubMessage) {
         switch message {
         case .registered(_, let head, _, _): self.head = head
-        case .roomReset:
+        case .roomReset(_, let change):
             resets += 1
+            self.change = change
             core.receive(.unregister(hub: 1, PartitionID(0), room, count: 1))
             core.receive(.register(hub: 1, PartitionID(0), room, count: 1))
         case .publications(_, let epoch, let publications):

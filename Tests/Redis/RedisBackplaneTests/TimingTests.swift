@@ -29,7 +29,7 @@ private struct Rig {
         let replies = Scene().head(epoch: 50, first: 1, next: 4)
         let stream = try #require(StreamHead(groups: replies[1], stream: replies[2]))
         room.finishOpening(stream, at: .zero)
-        readers.onOpened(room, head: stream.head, isSameEpoch: false)
+        readers.onOpened(room, stream, lastEpoch: 0)
     }
 
     /// The number of directives that `action` emits once the time has passed.

@@ -132,6 +132,26 @@ struct DeliveryTests {
         await node.stop()
     }
 
+    @Test("a stalled reader without a position keeps its queued messages through a renewal")
+    func stalledRenewal() async throws {
+        let node = try await TestNode.start {
+            $0.broadcastRoom = ""
+            $0.writeLimit = 64 << 10
+            $0.socketSendBuffer = 16 << 10
+        }
+        let slow = try RawClient(port: node.port, receiveBuffer: 8 << 10)
+        try #require(slow.upgrade("/ws?room=a") == 101 && slow.text()?.contains("joined") == true)
+        await flood(node, "a", 500)
+        await node.onLoop { broker, _ in
+            broker.directives += broker.rooms[0].paused.map { .resubscribe($0.0, RoomName("a")) }
+            broker.rooms[0].paused = []
+        }
+        var seen = 0
+        while seen < 500, slow.text().flatMap(number) == seen { seen += 1 }
+        #expect(seen == 500)
+        await node.stop()
+    }
+
     @Test("a stalled reader of an unstored room gets the newest, and is told how many it missed")
     func stalledBestEffort() async throws {
         let node = try await TestNode.start {

@@ -39,6 +39,8 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
     var maxSessions = 10_000
     var retention: (count: UInt64, milliseconds: UInt64) = (0, 0)
     var pauses = 0
+    /// The offset at which each session's next subscription starts.
+    var rewinds: [SessionID: UInt64] = [:]
     /// The names of the cursors that were asked for.
     var consumers: [[UInt8]] = []
     var wall: Timestamp { WallClock.now() }
@@ -158,6 +160,9 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
         let index = index(of: room)
         let isStored = policy(for: room).deliveryClass.isLogged
         var options = options
+        if let next = rewinds.removeValue(forKey: token.session) {
+            options.recover = Position(epoch: rooms[index].epoch, offset: next - 1)
+        }
         if options.takesOver {
             let next = rooms[index].paused.first { $0.0 == token.session }?.1 ?? UInt64(rooms[index].log.count + 1)
             if isStored, options.recover == nil, !options.fromBeginning {
@@ -361,6 +366,8 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
         rooms[Int(room)].paused.removeAll { $0.0 == session }
         rooms[Int(room)].paused.append((session, nextOffset))
     }
+
+    func rewindRenewal(_ session: SessionID, _ room: RoomName, nextOffset: UInt64) { rewinds[session] = nextOffset }
 
     func liveSubscribers(of room: HubRoomID) -> [UInt32] { rooms[Int(room)].live }
     func roomName(of room: HubRoomID) -> RoomName { rooms[Int(room)].name }

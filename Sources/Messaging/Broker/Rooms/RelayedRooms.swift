@@ -271,16 +271,17 @@ final class RelayedRooms {
         answerWaiting(name)
     }
 
-    /// Returns the message that tells hubs that the room has a new epoch. The hubs then ask their clients to subscribe
-    /// again.
-    ///
-    /// The new epoch may already have messages: after a forced promotion, or because the room was created while this
-    /// node was cut off, and deleting another room had changed its epoch. The notice then also gives the offset at
-    /// which the old epoch ended. A client that resubscribes without a position continues from there, and gets them.
+    /// Returns the message that tells hubs that the room has a new epoch, and where the old one ended. The new epoch
+    /// may already have messages, and a client that resubscribes without a position must get them.
     private func resetNotice(for room: Room, _ reply: FetchReply) -> HubMessage {
-        let isNewRoom = room.next == 1 && reply.lineage.isEmpty
-        guard context.control.region != nil || isNewRoom else { return .roomReset(reply.room) }
-        let position = Position(epoch: reply.head.epoch, offset: reply.lineage.end(of: room.epoch))
-        return .roomRestarted(reply.room, newAfter: position)
+        // An older owner may have left out the lineage. Any of the room's messages may then be of the old epoch.
+        let hasLineage =
+            context.featureLevel >= FeatureLevel.epochEnds || !reply.lineage.isEmpty || context.control.region != nil
+        let end = hasLineage ? reply.lineage.end(of: room.epoch) : reply.head.next - 1
+        let change = EpochChange(
+            newAfter: Position(epoch: reply.head.epoch, offset: end),
+            sharesHistory: !hasLineage || reply.lineage.leads(from: Position(epoch: room.epoch, offset: room.next - 1))
+        )
+        return .roomReset(reply.room, change)
     }
 }

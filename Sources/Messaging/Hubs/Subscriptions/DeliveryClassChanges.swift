@@ -77,7 +77,8 @@ final class DeliveryClassChanges {
                     continue
                 }
             } else if room.epoch != 0 {
-                subscribes.expectRenewals(in: change.room, after: Position(epoch: room.epoch, offset: room.next - 1))
+                let end = EpochChange(newAfter: Position(epoch: room.epoch, offset: room.next - 1))
+                subscribes.expectRenewals(in: change.room, after: end, liveNext: room.next)
             }
             registry[change.room].policy = policy
             registrations.reset(room.name)

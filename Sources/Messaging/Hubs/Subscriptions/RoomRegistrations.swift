@@ -35,7 +35,7 @@ final class RoomRegistrations {
             // If the hub leaves a room and returns at once, it takes the answer to its first registration for that to
             // the second. The relay has started over meanwhile, and does not report what happened in between.
             guard router.route == .cluster, registry[room].isStored, head.next != 0 else { return }
-            guard head.epoch == registry[room].epoch else { return reset(name) }
+            guard head.epoch == registry[room].epoch else { return restart(name, at: head) }
             guard head.next > registry[room].next else { return }
         }
         if registry[room].isStored, head.next == 0 {
@@ -45,7 +45,7 @@ final class RoomRegistrations {
             if registry[room].isStored { return registerAgain(room) }
         }
         let hasPositions = registry[room].isStored && registry[room].startedCount > 0
-        if hasPositions, !rejoin(room, at: head) { return reset(registry[room].name) }
+        if hasPositions, !rejoin(room, at: head) { return restart(registry[room].name, at: head) }
         registry[room].isLive = isLive
         registry[room].epoch = head.epoch
         registry[room].formerEpochs = formerEpochs
@@ -61,8 +61,7 @@ final class RoomRegistrations {
         let state = registry[room]
         guard head.epoch == state.epoch, head.next >= state.next else { return false }
         if head.next > state.next {
-            // Sessions that leave the live list do not get the broadcasts that the edge has yet to handle.
-            let next = firstPendingBroadcast(in: room) ?? state.next
+            let next = nextForLiveSessions(in: room)
             for slot in state.live {
                 guard let row = registry.row(slot, room) else {
                     preconditionFailure("a live session is not subscribed")
@@ -74,17 +73,26 @@ final class RoomRegistrations {
         return true
     }
 
-    private func firstPendingBroadcast(in room: HubRoomID) -> UInt64? {
-        guard registry.hasPendingBroadcast(in: room) else { return nil }
-        for case .broadcast(room, let publication) in context.directives { return publication.offset }
-        return nil
+    /// Sessions that leave the live list do not get the broadcasts that the edge has yet to handle.
+    private func nextForLiveSessions(in room: HubRoomID) -> UInt64 {
+        if registry.hasPendingBroadcast(in: room) {
+            for case .broadcast(room, let publication) in context.directives where publication.offset > 0 {
+                return publication.offset
+            }
+        }
+        return registry[room].next
     }
 
-    /// Like `reset`, but clients that resubscribe without a position miss none of the messages after `position`.
-    func restart(_ name: RoomName, newAfter position: Position) {
+    /// Like `reset`, but clients that resubscribe without a position miss none of the new messages.
+    func restart(_ name: RoomName, _ change: EpochChange) {
         guard let room = registry.room(named: name) else { return }
-        subscribes.expectRenewals(in: room, after: position)
+        subscribes.expectRenewals(in: room, after: change, liveNext: nextForLiveSessions(in: room))
         reset(name)
+    }
+
+    /// For when it is unknown where the old epoch ended. Clients continue at their old offsets, or else at `head`.
+    private func restart(_ name: RoomName, at head: RoomHead) {
+        restart(name, EpochChange(newAfter: Position(epoch: head.epoch, offset: max(head.next, 1) - 1)))
     }
 
     /// Sets `Hub.writeRefusal`. Named consumers lose their subscriptions, because their acknowledgements could no

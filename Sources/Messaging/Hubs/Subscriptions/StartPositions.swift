@@ -125,8 +125,9 @@ final class StartPositions {
             start = Start(offset: 0, wasRecovering: false)
         } else if let last = request.options.renewed {
             let isSameHistory = last.epoch == epoch || formerEpochs.contains { $0.epoch == last.epoch }
-            // If the history has restarted, all its messages are newer than the client's last one.
-            start = Start(offset: isSameHistory ? min(last.offset, head) : 0, wasRecovering: false)
+            // If the history has restarted again, the messages of its new epoch are newer than the client's last one.
+            let offset = isSameHistory ? last.offset : formerEpochs.last?.end ?? 0
+            start = Start(offset: min(offset, head), wasRecovering: false)
         } else {
             start = Start(offset: head, wasRecovering: false)
         }

@@ -30,7 +30,7 @@ final class SubscribeRequests {
     /// How long clients have to resubscribe.
     private static let renewalTime = Interval.seconds(60)
     /// Where subscriptions continue when clients renew them, after their room has become stored or begun a new epoch.
-    private var renewals: [Renewal: Position] = [:]
+    private var renewals: [Renewal: EpochChange] = [:]
     private var renewalDeadline = Instant.zero
 
     init(
@@ -68,7 +68,7 @@ final class SubscribeRequests {
         guard registry.reserveSubscription(limit: context.settings.maxSubscriptions) else { return fail(.busy) }
         let known = registry.room(named: name)
         var request = PendingSubscribe(token: token, room: known ?? addRoom(name), options: options)
-        if let last = takeRenewal(of: session, in: name) { request.options.renewed = last }
+        if let last = takeRenewal(of: session, in: name) { request.options.renewed = last.newAfter }
         registry.subscribe(session.slot, makeSubscription(for: request))
         if known == nil {
             router.register(request.room)
@@ -175,25 +175,29 @@ final class SubscribeRequests {
 
     // MARK: Renewals
 
-    /// Remembers where the room's sessions continue, which are about to be told to resubscribe: after `position`, or
-    /// earlier if they have not got that far.
-    func expectRenewals(in room: HubRoomID, after position: Position) {
+    /// Remembers where the room's sessions continue, which are about to be told to resubscribe. The live ones have yet
+    /// to receive the messages from `liveNext` on.
+    func expectRenewals(in room: HubRoomID, after change: EpochChange, liveNext: UInt64) {
         func expect(_ slot: UInt32, next: UInt64) {
-            let renewal = Renewal(session: registry.session(slot), room: registry[room].name)
-            renewals[renewal] = Position(epoch: position.epoch, offset: min(position.offset, max(next, 1) - 1))
+            renewals[Renewal(session: registry.session(slot), room: registry[room].name)] = change.rewound(to: next)
         }
-        for slot in registry[room].live { expect(slot, next: registry[room].next) }
+        for slot in registry[room].live { expect(slot, next: liveNext) }
         for slot in registry[room].behind {
             if let row = registry.row(slot, room) { expect(slot, next: registry[slot, row].next) }
         }
         renewalDeadline = context.now + SubscribeRequests.renewalTime
     }
 
+    func rewindRenewal(of session: SessionID, in room: RoomName, to next: UInt64) {
+        let renewal = Renewal(session: session, room: room.compacted())
+        renewals[renewal] = renewals[renewal]?.rewound(to: next)
+    }
+
     func expireRenewals() {
         if !renewals.isEmpty, renewalDeadline <= context.now { renewals.removeAll() }
     }
 
-    private func takeRenewal(of session: SessionID, in room: RoomName) -> Position? {
+    private func takeRenewal(of session: SessionID, in room: RoomName) -> EpochChange? {
         renewals.isEmpty ? nil : renewals.removeValue(forKey: Renewal(session: session, room: room.compacted()))
     }
 }

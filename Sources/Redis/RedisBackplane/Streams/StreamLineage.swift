@@ -42,6 +42,14 @@ package struct StreamLineage: Equatable, Sendable {
         zip(epochs, epochs.dropFirst()).map { HubMessage.FormerEpoch(epoch: $0.number, end: $1.start) }
     }
 
+    /// Where subscribers of another epoch continue: with the first epoch that began later than theirs. If an older
+    /// stream has taken their stream's place, there is none, and they continue after its `lastOffset`.
+    package func change(from epoch: UInt64, lastOffset: UInt64) -> EpochChange {
+        let end = epochs.first { $0.number > epoch }?.start ?? lastOffset
+        let isKnown = epochs.contains { $0.number == epoch }
+        return EpochChange(newAfter: Position(epoch: current.number, offset: end), sharesHistory: isKnown)
+    }
+
     /// The same epochs, in the form used to derive message ids.
     var origins: EpochLineage {
         former.reduce(into: EpochLineage()) { $0.close(at: Position(epoch: $1.epoch, offset: $1.end)) }

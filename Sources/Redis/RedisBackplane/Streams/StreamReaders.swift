@@ -65,10 +65,15 @@ final class StreamReaders {
         if !room.subscribers.hasLiveHubs { tail.forget(room) }
     }
 
-    /// Starts or resumes delivery from a stream that has just been opened.
-    func onOpened(_ room: StreamRoom, head: RoomHead, isSameEpoch: Bool) {
+    /// Starts or resumes delivery from a stream that has just been opened, and was last seen in `lastEpoch`.
+    func onOpened(_ room: StreamRoom, _ stream: StreamHead, lastEpoch: UInt64) {
+        let head = stream.head
         if room.subscribers.hasLiveHubs {
-            if isSameEpoch { resume(room, head: head) } else { reset(room) }
+            if lastEpoch == head.epoch {
+                resume(room, head: head)
+            } else {
+                reset(room, stream.lineage.change(from: lastEpoch, lastOffset: head.next - 1))
+            }
         }
         if !room.subscribers.waiting.isEmpty {
             if !room.subscribers.hasLiveHubs { room.subscribers.next = head.next }
@@ -85,10 +90,10 @@ final class StreamReaders {
     }
 
     /// The epoch has changed, so an old offset may now belong to a message that the subscriber has not seen.
-    private func reset(_ room: StreamRoom) {
+    private func reset(_ room: StreamRoom, _ change: EpochChange) {
         context.counters.resets += 1
         context.emit(.roomReset(room.name.description))
-        for hub in room.subscribers.live { context.notify(hub, .roomReset(room.name)) }
+        for hub in room.subscribers.live { context.notify(hub, .roomReset(room.name, change)) }
         room.subscribers.live.removeAll()
         tail.forget(room)
     }

@@ -25,6 +25,12 @@ package struct EpochLineage: Equatable, Sendable {
     /// The offset after which all messages were published later than those of a former epoch.
     package func end(of epoch: UInt64) -> UInt64 { (ends.first { $0.epoch == epoch } ?? ends.last)?.offset ?? 0 }
 
+    /// Whether a reader that has got as far as `last` was reading this history. An epoch without messages is not
+    /// recorded, but its readers are at the end of the one before.
+    package func leads(from last: Position) -> Bool {
+        last.offset == 0 || ends.contains { $0.epoch == last.epoch || $0.offset == last.offset }
+    }
+
     /// Marks the messages that were published in a former epoch.
     package func mark(_ publications: inout [Publication]) {
         for index in publications.indices {

@@ -339,6 +339,7 @@ final class PusherSession: ClientSession, SessionProtocol {
             } else {
                 register(membership, in: subscription.channel)
             }
+            if let gap = success.gap { send(reply: form.frame(MessageLoss(gap, in: room.bytes, epoch: success.epoch))) }
             edge.dispatcher.deliver(batch: success.publications, room: success.room, to: self)
         case .failure(let error):
             failed(toJoin: room)

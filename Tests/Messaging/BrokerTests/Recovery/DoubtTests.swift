@@ -87,6 +87,29 @@ import Testing
         try Self.publish(1, cluster, at: 3)
     }
 
+    @Test(
+        "in a new epoch, a subscriber without a position gets the new messages, and no surviving one twice",
+        arguments: [FeatureLevel.doubtfulVotes, FeatureLevel.newest]
+    )
+    func renewedSubscriber(level: UInt16) throws {
+        let (cluster, _) = try Self.begin(level: level)
+        let listener = MiniClient(cluster, on: 1)
+        listener.subscribe(Self.room)
+        cluster.run(milliseconds: 100)
+        for (number, disk) in [2, 3].map({ ($0, cluster.disk($0)) }) {
+            cluster.kill(number)
+            try cluster.revive(number, disk) { $0.doubt = .all }
+        }
+        cluster.run(milliseconds: 10_000)
+        MiniClient.deliver(cluster, [listener])
+        try #require(listener.resubscribed == [Self.room])
+        try Self.publish(2, cluster, at: 2)
+        listener.subscribe(Self.room)
+        cluster.run(milliseconds: 100)
+        MiniClient.deliver(cluster, [listener])
+        #expect(listener.received[Self.room]?.map(\.offset) == [4, 5] && listener.gaps.isEmpty)
+    }
+
     @Test("one restored node changes nothing: the others elect without its vote, and it catches up")
     func oneOfThree() throws {
         let (cluster, images) = try Self.begin()

@@ -170,12 +170,44 @@ import Testing
     func renewal(isLate: Bool) {
         let scene = HubScene()
         scene.subscribe()
-        scene.hub.receive(.roomRestarted(scene.room, newAfter: Position(epoch: 5, offset: 3)))
+        scene.hub.receive(.roomReset(scene.room, EpochChange(newAfter: Position(epoch: 5, offset: 3))))
         scene.wait(milliseconds: isLate ? 60_000 : 59_999)
         scene.expect("started after 5 []; resubscribe; unregister")
         scene.subscribe()
         scene.answerReads()
         scene.expect(isLate ? "started after 5 []" : "read 1000 from 4; started after 3 [4, 5]")
+    }
+
+    @Test("a renewal includes what the connection has not sent, unless the history differs", arguments: [true, false])
+    func unsent(sharesHistory: Bool) {
+        for isQueued in [false, true] {
+            let scene = HubScene()
+            scene.subscribe()
+            scene.expect("started after 5 []")
+            let publication = Publication(offset: 6, timestamp: 0, body: [])
+            scene.hub.receive(.publications(scene.room, epoch: 5, [publication]))
+            scene.head = RoomHead(epoch: 6, first: 3, next: 8)
+            let change = EpochChange(newAfter: Position(epoch: 6, offset: 6), sharesHistory: sharesHistory)
+            scene.hub.receive(.roomReset(scene.room, change))
+            if isQueued { scene.hub.rewindRenewal(scene.session, scene.room, nextOffset: 5) }
+            scene.expect("broadcast 6; resubscribe; unregister")
+            scene.subscribe()
+            scene.answerReads()
+            let first = !sharesHistory ? 7 : isQueued ? 5 : 6
+            scene.expect("read 1000 from \(first); started after \(first - 1) \(Array(first...7))")
+        }
+    }
+
+    @Test("if a second answer to a registration has another epoch, a client continues at its old offset")
+    func secondAnswer() {
+        let scene = HubScene()
+        scene.subscribe()
+        scene.head = RoomHead(epoch: 6, first: 3, next: 8)
+        scene.hub.receive(.registered(scene.room, head: scene.head, live: true))
+        scene.expect("started after 5 []; resubscribe; unregister")
+        scene.subscribe()
+        scene.answerReads()
+        scene.expect("read 1000 from 6; started after 5 [6, 7]")
     }
 
     @Test("a new cursor stays before a gap, and failures only grow until their message is acknowledged")
@@ -207,7 +239,7 @@ import Testing
             scene.hub.sessionWritable(scene.session)
             scene.answerRead()
         }
-        scene.hub.receive(.roomRestarted(scene.room, newAfter: Position(epoch: 6, offset: 5)))
+        scene.hub.receive(.roomReset(scene.room, EpochChange(newAfter: Position(epoch: 6, offset: 5))))
         scene.expect("started after 5 []; 2 × read 1000 from 4; resubscribe; unregister")
         scene.subscribe()
         scene.answerReads()

@@ -140,7 +140,7 @@ import Testing
         for _ in 0..<2 { answerReads(cursor: nil) }
         hub.unsubscribe(session, room: name)
         subscribe(2)
-        hub.receive(.roomReset(name))
+        hub.receive(.roomReset(name, EpochChange(newAfter: Position(epoch: head.epoch, offset: 0))))
         hub.receive(.registered(name, head: head, live: true))
         for _ in 0..<2 { answerReads(cursor: 0) }
         var answered: [UInt64] = []
@@ -389,7 +389,7 @@ import Testing
         broker.onShardMessage(.hub(.registered(name, head: RoomHead(epoch: 99, first: 1, next: 5), live: true)))
         cluster.run(milliseconds: 20)
         second.subscribe("a", SubscribeOptions(recover: Position(epoch: 99, offset: 2)))
-        broker.onShardMessage(.hub(.roomReset(name)))
+        broker.onShardMessage(.hub(.roomReset(name, EpochChange(newAfter: Position(epoch: 100, offset: 0)))))
         cluster.run(milliseconds: 20)
         publisher.publish("a", "2")
         cluster.run(milliseconds: 20)

@@ -120,6 +120,39 @@ struct RoomLifeTests {
         #expect(client.received["order"]?.map(\.offset) == [1, 1, 2])
     }
 
+    @Test(
+        "a subscriber without a position gets the messages of a room that was created while its node was cut off",
+        arguments: [(2, 0), (FeatureLevel.epochEnds, 2), (FeatureLevel.newest, 0), (FeatureLevel.newest, 5)]
+    )
+    func cutOff(level: UInt16, earlier: Int) throws {
+        let cluster = try cluster()
+        cluster.announceLevels([1: level, 2: level, 3: level])
+        cluster.run(milliseconds: 3000)
+        let owner = try #require(cluster.owner(of: "20s:order"))
+        let (publisher, listener) = (MiniClient(cluster, on: owner), MiniClient(cluster, on: owner % 3 + 1))
+        listener.subscribe("20s:order")
+        cluster.run(milliseconds: 100)
+        for _ in 0..<earlier { publisher.publish("20s:order", "old") }
+        cluster.run(milliseconds: 100)
+        let others = (1...3).filter { $0 != listener.number }
+        for other in others { cluster.disconnect(listener.number, other) }
+        cluster.run(milliseconds: 5000)
+        publisher.publish("20s:order", "expires unseen")
+        cluster.run(milliseconds: 30_000)
+        try #require(state(cluster, owner).roomCount == 0)
+        for text in ["a", "b", "c"] { publisher.publish("20s:order", text) }
+        for other in others { cluster.connect(listener.number, other) }
+        cluster.run(milliseconds: 5000)
+        MiniClient.deliver(cluster, [listener])
+        try #require(listener.resubscribed == ["20s:order"])
+        listener.subscribe("20s:order")
+        cluster.run(milliseconds: 100)
+        MiniClient.deliver(cluster, [listener])
+        #expect(
+            listener.received["20s:order"]?.map(\.text) == Array(repeating: "old", count: earlier) + ["a", "b", "c"]
+        )
+    }
+
     @Test("at the room limit, a publish to a new room is refused and counted")
     func bound() throws {
         let cluster = try cluster(rooms: 10)

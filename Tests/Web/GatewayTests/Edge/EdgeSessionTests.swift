@@ -69,6 +69,22 @@ import Tracing
         ann.gets("hello…[7]")
     }
 
+    @Test("clients without positions are told what retention has removed before their renewal")
+    func renewalGap() throws {
+        let app = PusherApp(PusherApp.Settings(id: "1", key: "k", roomPrefix: "app:"), signer: GateSite.secrets)
+        let node = Node.quiet { $0.pusherApps = [app] }
+        let (tab, plain) = (EdgePeer(node, "GET /app/k"), EdgePeer(node, "GET /ws?room=a"))
+        tab.ask("'event':'pusher:subscribe','data':{'channel':'a'}", "subscription_succeeded")
+        for (row, room) in node.broker.rooms.enumerated() {
+            node.broker.rooms[row].log = (1...3).map { node.message("[\($0)]", at: $0) }
+            node.broker.rooms[row].first = 3
+            for slot in room.live { node.broker.rewinds[SessionID(slot: slot, generation: 1)] = 1 }
+        }
+        node.cancelSubscriptions()
+        plain.gets("'gap','from':1,'to':2…[3]")
+        tab.gets("pusher:events_missed…:2}…[3]")
+    }
+
     @Test("an event stream announces a gap, resumes after its last event, and waits five seconds for an owner")
     func eventStream() {
         let node = Node.quiet()
