@@ -175,7 +175,7 @@ package final class Hub {
 
     /// Applies the namespaces that the cluster has agreed on, or in Redis mode those of the node's file.
     ///
-    /// - Parameter hasOverlap: a room that stops being stored also gets best-effort messages while it keeps its class.
+    /// - Parameter hasOverlap: a room that stops being stored keeps its class until accepted publishes are decided.
     package func follow(_ namespaces: NamespaceTable, hasOverlap: Bool = true) {
         classChanges.adopt(namespaces, awaitsPublishes: hasOverlap)
         if context.settings.overloadDelay > .zero { shedder.follow(namespaces) }

@@ -196,7 +196,15 @@ package final class Backplane {
     func publish(_ body: ArraySlice<UInt8>, to room: RoomName) { pubSub.publish(body, to: room) }
     func resume(_ attempt: StreamFetcher.Attempt) { fetcher.start(attempt) }
     func takeReferrals() -> [Referral] { context.takeReferrals() }
-    func follow(_ namespaces: NamespaceTable) { context.follow(namespaces) }
+    /// A hub keeps a room stored until its slow sessions have caught up. Meanwhile, it needs the room's best-effort
+    /// messages too.
+    package func follow(_ namespaces: NamespaceTable) {
+        context.follow(namespaces)
+        for case let room? in streams.slots where !isStored(room.name) {
+            for hub in room.subscribers.live { pubSub.listen(hub: hub, to: room.name) }
+        }
+    }
+
     func use(localTag: String?) { context.localTag = localTag }
 
     func setImporting(_ room: RoomName, _ isImporting: Bool) {

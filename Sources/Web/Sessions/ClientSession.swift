@@ -228,6 +228,9 @@ class ClientSession: SessionDefaults {
         guard let row = row(of: name) else { return }
         let membership = memberships.remove(at: row)
         departed(from: membership)
+        if membership.room >= 0, let lost = unsent?.bestEffortCount(in: membership.room), lost > 0 {
+            countDrops(lost, in: name.bytes)
+        }
         // Best-effort messages have the offset 0.
         if membership.room >= 0, let next = forget(membership.room), next > 0 {
             edge.broker.rewindRenewal(id, name, nextOffset: next)
@@ -390,10 +393,14 @@ class ClientSession: SessionDefaults {
     }
 
     private final func countDrop(_ frame: OutboundFrame) {
-        let room = frame.room
         edge.diagnostics.dropped(frame, for: self, isFirst: extras.congestion.droppedCount == 0)
-        extras.congestion.countDrop(in: room)
-        edge.metrics.drop(edge.dispatcher.rooms[room]?.deliveryClass ?? .bestEffort, .slow)
+        countDrops(1, in: edge.dispatcher.rooms[frame.room]?.name ?? [])
+    }
+
+    /// Counts best-effort messages that the client misses. It is told when its queue is empty.
+    final func countDrops(_ count: Int, in room: ArraySlice<UInt8>) {
+        extras.congestion.countDrops(UInt64(count), in: room)
+        edge.metrics.drop(.bestEffort, .slow, UInt64(count))
     }
 
     /// Holds back all output until `release`, so that a pending reply can go first. A held session always has a
@@ -487,7 +494,7 @@ class ClientSession: SessionDefaults {
         unsent = nil
         edge.dispatcher.delivery.setDirect(id.slot, true)
         if extras.congestion.droppedCount > 0 {
-            let room = extras.congestion.droppedRoom.flatMap { edge.dispatcher.rooms[$0]?.name } ?? []
+            let room = extras.congestion.droppedRoom
             let notice = form.frame(
                 MessageLoss(room: room, extent: .dropped(count: extras.congestion.droppedCount), reason: "slow")
             )

@@ -318,6 +318,21 @@ import Testing
         #expect(scene.sent(.reader(0)).last?.hasSuffix("50-4 $") == true)
     }
 
+    @Test("a hub that still reads a room's stream gets its best-effort messages once its class has changed")
+    func classChange() {
+        let scene = Scene()
+        scene.connect()
+        scene.core.receive(.register(hub: 1, partition, RoomName("r"), count: 1))
+        scene.open(epoch: 50, next: 4)
+        _ = scene.hubMessages()
+        scene.core.follow(NamespaceTable([NamespacePolicy(deliveryClass: .bestEffort)]))
+        #expect(scene.hubMessages().isEmpty, "another confirmation would reset the hub's positions")
+        scene.message("chat_system:r", "1")
+        scene.core.receive(.unregister(hub: 1, partition, RoomName("r"), count: 1))
+        scene.message("chat_system:r", "2")
+        #expect(payloads(scene.hubMessages()) == ["1"])
+    }
+
     @Test("a recreated stream resets its room")
     func reset() {
         let scene = Scene()

@@ -120,7 +120,7 @@ struct DeliveryTests {
         let metrics = await node.metrics
         #expect(metrics.pauses > 0)
         #expect(metrics.queuedBytes > 0 && metrics.queuedBytes <= 64 << 10)
-        #expect(metrics.dropped(.guaranteed, .slow) == 0)
+        #expect(metrics.dropped(.guaranteed, .slow) == 0 && metrics.dropped(.bestEffort, .slow) == 0)
         var seen = 0
         while seen < 2000, let text = slow.text() {
             #expect(number(text) == seen)
@@ -149,6 +149,48 @@ struct DeliveryTests {
         var seen = 0
         while seen < 500, slow.text().flatMap(number) == seen { seen += 1 }
         #expect(seen == 500)
+        await node.stop()
+    }
+
+    @Test("a stalled reader is told of the best-effort messages that a renewal discards, and of their room")
+    func stalledClassChange() async throws {
+        let node = try await TestNode.start {
+            $0.broadcastRoom = ""
+            $0.writeLimit = 64 << 10
+            $0.socketSendBuffer = 16 << 10
+        }
+        let slow = try RawClient(port: node.port, receiveBuffer: 8 << 10)
+        try #require(slow.upgrade("/ws?room=live:a") == 101 && slow.text()?.contains("joined") == true)
+        await flood(node, "live:a", 500)
+        await node.onLoop { broker, _ in
+            let session = SessionID(slot: 0, generation: broker.generations[0])
+            broker.directives.append(.resubscribe(session, RoomName("live:a")))
+            broker.rooms[0] = FakeBroker.Room(name: RoomName("live:next"), epoch: 0xabc9)
+        }
+        _ = try join(node, ["live:next"])
+        var (seen, text) = (0, slow.text())
+        while text.flatMap(number) != nil { (seen, text) = (seen + 1, slow.text()) }
+        #expect(text == #"{"type":"dropped","count":\#(500 - seen),"room":"live:a","reason":"slow"}"#)
+        await node.stop()
+    }
+
+    @Test("a paused reader is told that it has missed the best-effort messages of a room that stops being stored")
+    func pausedClassChange() async throws {
+        let node = try await TestNode.start {
+            $0.broadcastRoom = ""
+            $0.writeLimit = 64 << 10
+            $0.socketSendBuffer = 16 << 10
+        }
+        let slow = try join(node, ["a"], receiveBuffer: 8 << 10)
+        await flood(node, "a", 500)
+        await node.onLoop { broker, _ in
+            let body = MessageBody(payload: Array("[7]".utf8)[...]).encoded()
+            let message = Publication(offset: 0, timestamp: broker.wall, body: body[...])
+            broker.directives += broker.rooms[0].paused.map { .publications($0.0, 0, [message]) }
+        }
+        var others: [String] = []
+        while let text = slow.text(), number(text) != 499 { if number(text) == nil { others.append(text) } }
+        #expect(others.map(dropCount) == [1], "\(others)")
         await node.stop()
     }
 

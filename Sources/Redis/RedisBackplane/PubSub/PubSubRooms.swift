@@ -64,15 +64,15 @@ final class PubSubRooms {
 
     func register(hub: Int, for room: RoomName) {
         let owned = room.compacted()
-        if interest[owned]?.contains(hub) != true { interest[owned, default: []].append(hub) }
-        if !usesPattern {
-            let channel = context.names.channel(of: owned)
-            if !subscribe(to: channel), context.isUp {
-                unconfirmed[channel, default: []].append((hub, owned))
-                return
-            }
-        }
-        confirmRegistration(hub: hub, for: owned)
+        if listen(hub: hub, to: owned) || !context.isUp { return confirmRegistration(hub: hub, for: owned) }
+        unconfirmed[context.names.channel(of: owned), default: []].append((hub, owned))
+    }
+
+    /// Like `register`, but the hub gets no confirmation. Returns whether Redis already sends the room's messages.
+    @discardableResult
+    func listen(hub: Int, to room: RoomName) -> Bool {
+        if interest[room]?.contains(hub) != true { interest[room, default: []].append(hub) }
+        return usesPattern || subscribe(to: context.names.channel(of: room))
     }
 
     /// Returns whether Redis has already confirmed the subscription.

@@ -21,7 +21,7 @@ final class StreamReaders {
     /// The hubs that subscribe to one room.
     struct Subscribers {
         /// Hubs that know the room's position and receive its messages.
-        fileprivate var live: [Int] = []
+        fileprivate(set) var live: [Int] = []
         /// Hubs that are waiting for the room's position.
         fileprivate var waiting: [Int] = []
         /// The next offset to deliver. It only advances while the room is being read.

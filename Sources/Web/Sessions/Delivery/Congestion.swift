@@ -7,17 +7,17 @@ struct Congestion: SparseValue {
     var pausedRooms: [HubRoomID] = []
     /// The messages dropped since the last notice.
     private(set) var droppedCount: UInt64 = 0
-    /// Their room, or -1 if there were several rooms.
-    private(set) var droppedRoom: HubRoomID?
+    /// The name of their room, or empty if there were several rooms. The room's id may be reused before the notice.
+    private(set) var droppedRoom: ArraySlice<UInt8> = []
     var stalledSince: Instant?
 
     static var blank: Congestion { Congestion() }
     var isBlank: Bool { pausedRooms.isEmpty && droppedCount == 0 && stalledSince == nil }
 
-    mutating func countDrop(in room: HubRoomID) {
-        droppedRoom = droppedCount == 0 || droppedRoom == room ? room : -1
-        droppedCount += 1
+    mutating func countDrops(_ count: UInt64, in room: ArraySlice<UInt8>) {
+        droppedRoom = droppedCount == 0 || droppedRoom == room ? room : []
+        droppedCount += count
     }
 
-    mutating func forgetDrops() { (droppedCount, droppedRoom) = (0, nil) }
+    mutating func forgetDrops() { (droppedCount, droppedRoom) = (0, []) }
 }

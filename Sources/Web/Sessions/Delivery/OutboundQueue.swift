@@ -72,6 +72,10 @@ final class OutboundQueue {
         return nil
     }
 
+    func bestEffortCount(in room: HubRoomID) -> Int {
+        rows.joined().count { $0.frame.room == room && !$0.frame.isStored }
+    }
+
     /// Removes all frames of a room. Returns the offset of the first one.
     @discardableResult
     func remove(_ room: HubRoomID) -> UInt64? {

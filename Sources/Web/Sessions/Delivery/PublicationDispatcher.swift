@@ -261,7 +261,11 @@ final class PublicationDispatcher {
             tracer?.dropped(publication, in: record, for: [session], .expired)
             return context.metrics.drop(record.deliveryClass, .stale)
         }
-        if session.isPaused(room) { return }
+        if session.isPaused(room) {
+            // A room that stops being stored has best-effort messages too, which cannot be read later.
+            if publication.offset == 0 { session.countDrops(1, in: record.name) }
+            return
+        }
         if record.priority == .critical { hurry([session.id.slot]) }
         if record.countsDeliveries { count(in: room) { $0.delivered += 1 } }
         guard attempt == 0 else {
