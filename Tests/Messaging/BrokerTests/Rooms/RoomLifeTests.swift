@@ -141,6 +141,7 @@ struct RoomLifeTests {
         cluster.run(milliseconds: 30_000)
         try #require(state(cluster, owner).roomCount == 0)
         for text in ["a", "b", "c"] { publisher.publish("20s:order", text) }
+        cluster.run(milliseconds: 100)
         for other in others { cluster.connect(listener.number, other) }
         cluster.run(milliseconds: 5000)
         MiniClient.deliver(cluster, [listener])
