@@ -9,6 +9,14 @@ import Testing
 
 @Suite(.serialized, .ownThread)
 struct DeliveryTests {
+    private func startWithSmallBuffers() async throws -> TestNode {
+        try await TestNode.start {
+            $0.broadcastRoom = ""
+            $0.writeLimit = 64 << 10
+            $0.socketSendBuffer = 16 << 10
+        }
+    }
+
     /// A session that is in `rooms` and does not read.
     private func join(_ node: TestNode, _ rooms: [String], receiveBuffer: Int32 = 0) throws -> RawClient {
         let client = try RawClient(port: node.port, receiveBuffer: receiveBuffer)
@@ -134,11 +142,7 @@ struct DeliveryTests {
 
     @Test("a stalled reader without a position keeps its queued messages through a renewal")
     func stalledRenewal() async throws {
-        let node = try await TestNode.start {
-            $0.broadcastRoom = ""
-            $0.writeLimit = 64 << 10
-            $0.socketSendBuffer = 16 << 10
-        }
+        let node = try await startWithSmallBuffers()
         let slow = try RawClient(port: node.port, receiveBuffer: 8 << 10)
         try #require(slow.upgrade("/ws?room=a") == 101 && slow.text()?.contains("joined") == true)
         await flood(node, "a", 500)
@@ -154,11 +158,7 @@ struct DeliveryTests {
 
     @Test("a stalled reader is told of the best-effort messages that a renewal discards, and of their room")
     func stalledClassChange() async throws {
-        let node = try await TestNode.start {
-            $0.broadcastRoom = ""
-            $0.writeLimit = 64 << 10
-            $0.socketSendBuffer = 16 << 10
-        }
+        let node = try await startWithSmallBuffers()
         let slow = try RawClient(port: node.port, receiveBuffer: 8 << 10)
         try #require(slow.upgrade("/ws?room=live:a") == 101 && slow.text()?.contains("joined") == true)
         await flood(node, "live:a", 500)
@@ -176,11 +176,7 @@ struct DeliveryTests {
 
     @Test("a paused reader is told that it has missed the best-effort messages of a room that stops being stored")
     func pausedClassChange() async throws {
-        let node = try await TestNode.start {
-            $0.broadcastRoom = ""
-            $0.writeLimit = 64 << 10
-            $0.socketSendBuffer = 16 << 10
-        }
+        let node = try await startWithSmallBuffers()
         let slow = try join(node, ["a"], receiveBuffer: 8 << 10)
         await flood(node, "a", 500)
         await node.onLoop { broker, _ in
