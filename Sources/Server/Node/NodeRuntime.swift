@@ -57,7 +57,7 @@ struct NodeRuntime: Sendable {
         records = NodeRecords(storage, inboxes, events, setup.logger)
         takeover = NodeTakeover(setup, storage, records, inboxes, events)
         agreement = SettingsAgreement(setup, agreed: storage.agreed, storage.writer, events) {
-            members.list.nodes.isEmpty ? nil : members.list.featureLevel
+            members.hasCluster ? members.list.featureLevel : nil
         }
         journal = BrokerJournal(
             name: setup.own.id,
@@ -107,7 +107,7 @@ struct NodeRuntime: Sendable {
             self.records.adopt(records, overrules: overrules)
             takeover.recordsChanged()
         case .agreed(let settings): agreement.adopt(settings)
-        case .formed: storage.forgetFounderLevels()
+        case .formed: storage.forgetFounderLevels(logger)
         case .leave:
             logger.notice("this node does not belong to the cluster any more")
             members.leave()

@@ -241,7 +241,12 @@ package struct NodeStorage: Sendable {
     }
 
     /// From now on, a founder may get a pin or be rolled back.
-    package func forgetFounderLevels() { writer.writeMeta(FounderLevels.file, FounderLevels.encode([:])) { _ in } }
+    package func forgetFounderLevels(_ logger: Logger) {
+        writer.writeMeta(FounderLevels.file, FounderLevels.encode([:])) { result in
+            guard case .failure(let error) = result else { return }
+            logger.error("the founders' feature levels were not cleared", metadata: ["reason": "\(error)"])
+        }
+    }
 
     /// Saves the node's new location, if any, and makes this directory the original. Called when the node enters its
     /// cluster.

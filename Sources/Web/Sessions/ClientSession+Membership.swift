@@ -174,6 +174,11 @@ extension ClientSession {
         return true
     }
 
+    /// Announces the messages that are missing before a subscription's first one, if there are any.
+    final func announceGap(before start: Hubs.SubscribeResult, in room: RoomName) {
+        if let gap = start.gap { send(reply: form.frame(MessageLoss(gap, in: room.bytes, epoch: start.epoch))) }
+    }
+
     /// Announces missing messages of a room.
     final func announce(_ gap: Gap, _ record: RoomRecord, _ room: HubRoomID) {
         // A table or a folded message that misses a change would stay wrong. The client reconnects, and reads the

@@ -35,7 +35,7 @@ final class FoundingRequest: Sendable {
         guard var own = seen.first(where: { $0.node == node.identity.node }).map(FoundingRule.Peer.init) else {
             return .unavailable("\(node.name) is starting")
         }
-        own.hasCluster = !node.members.list.nodes.isEmpty
+        own.hasCluster = node.members.hasCluster
         let others = seen.filter { $0.node != node.identity.node }.map(FoundingRule.Peer.init)
         if let objection = FoundingRule(own: own, others: others, resolved: resolved).objection(expecting: expected) {
             return .unavailable(objection)

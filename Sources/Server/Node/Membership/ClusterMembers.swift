@@ -70,6 +70,8 @@ final class ClusterMembers: MemberView, @unchecked Sendable {
     // MARK: Queries
 
     var list: MemberList { known.withLock { $0.list } }
+    /// False until this node has founded or joined a cluster.
+    var hasCluster: Bool { !list.nodes.isEmpty }
     var seen: [Member] { known.withLock { $0.seen } }
     /// The names of nodes that should be in this cluster but run as a separate one (split brain).
     var splitBrain: [String] { known.withLock { $0.splitBrain.names } }

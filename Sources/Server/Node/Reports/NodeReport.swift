@@ -94,7 +94,7 @@ struct NodeReport: NodeReporting {
 
     /// Nil unless the node is still looking for its cluster through `gossip.discovery`.
     private var unadmitted: HealthReport? {
-        guard let name = node.configuration.discoveryName, node.members.list.nodes.isEmpty else { return nil }
+        guard let name = node.configuration.discoveryName, !node.members.hasCluster else { return nil }
         return .unhealthy(NodeReport.waitingToJoin(name))
     }
 
@@ -212,7 +212,7 @@ struct NodeReport: NodeReporting {
             diskHealthy: reports.allSatisfy { $0.broker.disk == .well },
             controlLeader: name(reports.first?.broker.controlLeader),
             placementEpoch: reports.map(\.broker.placementVersion).max() ?? 0,
-            featureLevel: node.members.list.nodes.isEmpty ? nil : (reports.first?.broker.featureLevel).map(Int.init),
+            featureLevel: node.members.hasCluster ? (reports.first?.broker.featureLevel).map(Int.init) : nil,
             connections: connections,
             sessions: reports.sum(\.broker.sessions),
             publishesAccepted: reports.sum(\.broker.counters.publishesAccepted)

@@ -85,7 +85,7 @@ class EventSession: ClientSession, SessionProtocol {
             }
             let position = success.isStored ? Position(epoch: success.epoch, offset: success.offset) : nil
             if number != EventSession.givenNumber { stamp.set(Int(number), room: success.room, position: position) }
-            if let gap = success.gap { send(reply: form.frame(MessageLoss(gap, in: name.bytes, epoch: success.epoch))) }
+            announceGap(before: success, in: name)
             send {
                 EventEncoder.appendJoined(
                     room: name.bytes,

@@ -211,7 +211,7 @@ final class PlainSession: ClientSession, SessionProtocol {
             if let membership = enter(name, success) { edge.presence.enter(self, membership) }
             if number != Number.given { send { PlainEncoder.appendJoined(room: name.bytes, to: &$0) } }
             if !id.isEmpty { send { PlainEncoder.appendAcknowledge(id: id, to: &$0) } }
-            if let gap = success.gap { send(reply: form.frame(MessageLoss(gap, in: name.bytes, epoch: success.epoch))) }
+            announceGap(before: success, in: name)
             deliver(success.publications[...], room: success.room)
         case .failure(let error):
             failed(toJoin: name)

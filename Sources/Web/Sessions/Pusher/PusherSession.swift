@@ -339,7 +339,7 @@ final class PusherSession: ClientSession, SessionProtocol {
             } else {
                 register(membership, in: subscription.channel)
             }
-            if let gap = success.gap { send(reply: form.frame(MessageLoss(gap, in: room.bytes, epoch: success.epoch))) }
+            announceGap(before: success, in: room)
             edge.dispatcher.deliver(batch: success.publications, room: success.room, to: self)
         case .failure(let error):
             failed(toJoin: room)

@@ -340,6 +340,8 @@ private final class OldAdminPort: Sendable {
         #expect(find("n5") == "404 knows no node n5, only n1, n2, n3, n4")
         list.featureLevel = 2
         #expect(find("n3") == "3", "every member supports the agreed feature level")
+        list = MemberList(nodes: [])
+        #expect(find("n1") == "404 has not joined a cluster yet")
     }
 }
 
