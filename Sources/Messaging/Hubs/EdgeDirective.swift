@@ -36,6 +36,8 @@ package enum EdgeDirective: Sendable {
     /// Messages for one session that is catching up, or that uses acknowledgements.
     case publications(SessionID, HubRoomID, [Publication])
     case gap(SessionID, HubRoomID, Gap)
+    /// The session misses messages, because it lags in a room that stops being stored.
+    case dropped(SessionID, HubRoomID, count: Int)
     /// The server has cancelled the subscription (insufficient state). The client may subscribe again.
     case resubscribe(SessionID, RoomName)
     /// The node is cut off from a stored room of the session. Its client should reconnect if it resumes by position,

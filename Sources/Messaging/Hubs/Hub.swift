@@ -133,7 +133,7 @@ package final class Hub {
         classChanges = DeliveryClassChanges(
             context: context,
             registry: registry,
-            subscribes: subscribes,
+            router: router,
             registrations: registrations
         )
         router.onRefusal = { [unowned self] in receive($0) }
@@ -175,16 +175,16 @@ package final class Hub {
 
     /// Applies the namespaces that the cluster has agreed on, or in Redis mode those of the node's file.
     ///
-    /// - Parameter hasOverlap: a room that stops being stored keeps its class until accepted publishes are decided.
-    package func follow(_ namespaces: NamespaceTable, hasOverlap: Bool = true) {
-        classChanges.adopt(namespaces, awaitsPublishes: hasOverlap)
+    /// - Parameter wall: the current time in Redis mode, where other nodes may reload earlier or later.
+    package func follow(_ namespaces: NamespaceTable, reloadedAt wall: Timestamp? = nil) {
+        classChanges.adopt(namespaces, reloadedAt: wall)
         if context.settings.overloadDelay > .zero { shedder.follow(namespaces) }
     }
 
     package func policy(of room: HubRoomID) -> NamespacePolicy { registry[room].policy }
     package func policy(for room: RoomName) -> NamespacePolicy { context.policy(for: room) }
     /// Same as `policy(for:).deliveryClass.isLogged`, but does not copy the policy.
-    package func stores(_ room: RoomName) -> Bool { context.settings.namespaces.deliveryClass(of: room).isLogged }
+    package func stores(_ room: RoomName) -> Bool { context.stores(room) }
 
     // MARK: Time
 
@@ -292,7 +292,7 @@ package final class Hub {
             result = .success(reply)
         }
         if catchUp.receive(result, number: number) || starts.receive(result, number: number) { return }
-        historyQueries.receive(result, of: room, number: number)
+        if !classChanges.receive(result, number: number) { historyQueries.receive(result, of: room, number: number) }
     }
 
     // MARK: Sessions

@@ -29,6 +29,7 @@ final class HubContext {
     func adopt(_ namespaces: NamespaceTable) { settings.namespaces = namespaces }
     func adopt(_ keyedRooms: KeyedRooms) { settings.keyedRooms = keyedRooms }
     func policy(for room: RoomName) -> NamespacePolicy { settings.namespaces.policy(for: room) }
+    func stores(_ room: RoomName) -> Bool { settings.namespaces.deliveryClass(of: room).isLogged }
     func partition(of room: RoomName) -> PartitionID { settings.map.partition(of: room) }
 
     /// Returns the author, or `.unknown` if the rooms' owners cannot store authors yet.

@@ -117,6 +117,8 @@ final class SessionRegistry {
         let name: RoomName
         var policy: NamespacePolicy
         let partition: PartitionID
+        /// When the room got its first subscriber.
+        let addedAt: Instant
         /// The room's live position is known.
         var isLive = false
         var epoch: UInt64 = 0
@@ -140,10 +142,11 @@ final class SessionRegistry {
         /// The turn of the last `.broadcast`.
         fileprivate var broadcastTurn: UInt64 = 0
 
-        init(name: RoomName, policy: NamespacePolicy, partition: PartitionID) {
+        init(name: RoomName, policy: NamespacePolicy, partition: PartitionID, addedAt: Instant) {
             self.name = name
             self.policy = policy
             self.partition = partition
+            self.addedAt = addedAt
         }
 
         var isStored: Bool { policy.deliveryClass.isLogged }
@@ -224,6 +227,11 @@ final class SessionRegistry {
     func row(of session: SessionID, in room: HubRoomID, serial: UInt32) -> Int? {
         guard let row = row(of: session, in: room), self[session.slot, row].serial == serial else { return nil }
         return row
+    }
+
+    /// The number of messages that a session in the room's `behind` list has yet to get.
+    func lag(of slot: UInt32, in room: HubRoomID) -> Int {
+        row(slot, room).map { Int(clamping: self[room].next - min(self[room].next, self[slot, $0].next)) } ?? 0
     }
 
     func subscription(of session: SessionID, to name: RoomName) -> (room: HubRoomID, row: Int)? {

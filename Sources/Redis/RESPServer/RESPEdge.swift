@@ -372,8 +372,8 @@ package final class RESPEdge: @unchecked Sendable {
         case .resubscribe(let session, let room): connection(of: session)?.resubscribe(room)
         case .stranded(let session, let acceptsLoss):
             if acceptsLoss, let connection = connection(of: session), !connection.isLeaving { askToLeave(connection) }
-        // A subscription without a position has no gaps. The other cases are for the WebSocket edge.
-        case .gap, .published, .history, .presenceChanged, .presenceAnswered, .roster: break
+        // Redis has no notices of missed messages. The other cases are for the WebSocket edge.
+        case .gap, .dropped, .published, .history, .presenceChanged, .presenceAnswered, .roster: break
         }
     }
 

@@ -196,12 +196,19 @@ package final class Backplane {
     func publish(_ body: ArraySlice<UInt8>, to room: RoomName) { pubSub.publish(body, to: room) }
     func resume(_ attempt: StreamFetcher.Attempt) { fetcher.start(attempt) }
     func takeReferrals() -> [Referral] { context.takeReferrals() }
-    /// A hub keeps a room stored until its slow sessions have caught up. Meanwhile, it needs the room's best-effort
-    /// messages too.
+
+    /// A hub keeps reading the stream of a room that is no longer stored for a while (see `DeliveryClassChanges`).
+    /// Meanwhile, it needs the room's best-effort messages too.
     package func follow(_ namespaces: NamespaceTable) {
         context.follow(namespaces)
-        for case let room? in streams.slots where !isStored(room.name) {
-            for hub in room.subscribers.live { pubSub.listen(hub: hub, to: room.name) }
+        for case let room? in streams.slots {
+            for hub in room.subscribers.all {
+                if isStored(room.name) {
+                    pubSub.unregister(hub: hub, from: room.name)
+                } else {
+                    pubSub.listen(hub: hub, to: room.name)
+                }
+            }
         }
     }
 

@@ -368,6 +368,7 @@ package final class ClientEdge {
                 sessions.apiCaller(of: token.session)?.take(.history(result), to: token.command)
             }
         case .gap(let id, let room, let gap): sessions[id]?.announce(gap, dispatcher.record(of: room), room)
+        case .dropped(let id, let room, let count): sessions[id]?.announceDrops(count, in: room)
         case .resubscribe(let id, let room): sessions[id]?.resubscribe(room)
         case .stranded(let id, let acceptsLoss):
             if let session = sessions[id] { drain.move(stranded: session, acceptsLoss: acceptsLoss) }

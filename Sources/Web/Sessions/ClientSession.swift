@@ -228,8 +228,11 @@ class ClientSession: SessionDefaults {
         guard let row = row(of: name) else { return }
         let membership = memberships.remove(at: row)
         departed(from: membership)
-        if membership.room >= 0, let lost = unsent?.bestEffortCount(in: membership.room), lost > 0 {
-            countDrops(lost, in: name.bytes)
+        if membership.room >= 0, let unsent {
+            // The next subscription reads stored messages again, unless the room is no longer stored.
+            let isStored = edge.broker.policy(for: name).deliveryClass.isLogged
+            let lost = unsent.count { $0.room == membership.room && !($0.isStored && isStored) }
+            if lost > 0 { countDrops(lost, in: name.bytes) }
         }
         // Best-effort messages have the offset 0.
         if membership.room >= 0, let next = forget(membership.room), next > 0 {
@@ -380,10 +383,15 @@ class ClientSession: SessionDefaults {
 
     /// Reads a room from the log again, after what is queued. A folded subscription then gets whole messages.
     final func reread(_ room: HubRoomID, from offset: UInt64) {
+        flushThroughQueue()
+        suspend(room, nextOffset: offset)
+    }
+
+    /// Makes the next flush call `drain`.
+    private final func flushThroughQueue() {
         spill()
         openUnsentQueue()
         edge.dispatcher.delivery.mark(id.slot)
-        suspend(room, nextOffset: offset)
     }
 
     private final func suspend(_ room: HubRoomID, nextOffset: UInt64) {
@@ -397,8 +405,15 @@ class ClientSession: SessionDefaults {
         countDrops(1, in: edge.dispatcher.rooms[frame.room]?.name ?? [])
     }
 
+    /// Like `countDrops`, for a session that may have no queue.
+    final func announceDrops(_ count: Int, in room: HubRoomID) {
+        guard !hasEnded else { return }
+        countDrops(count, in: edge.dispatcher.record(of: room).name)
+        flushThroughQueue()
+    }
+
     /// Counts best-effort messages that the client misses. It is told when its queue is empty.
-    final func countDrops(_ count: Int, in room: ArraySlice<UInt8>) {
+    private final func countDrops(_ count: Int, in room: ArraySlice<UInt8>) {
         extras.congestion.countDrops(UInt64(count), in: room)
         edge.metrics.drop(.bestEffort, .slow, UInt64(count))
     }

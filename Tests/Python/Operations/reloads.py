@@ -19,6 +19,7 @@ import redis
 from websockets.exceptions import ConnectionClosed
 from websockets.sync.client import connect
 
+from harness.clients import call_api
 from harness.nodes import API_KEY, PROGRAM, SECRET, Starter, main
 from harness.processes import halt
 from harness.waiting import until
@@ -136,6 +137,34 @@ def under_traffic(starter, mode, rounds=6):
         if "no longer owns" in starter.run("vencejo", "events"):
             posted = list(dict.fromkeys(posted))
         assert posted == sent, f"{len(posted)} of {len(sent)} events: {[one for one in sent if posted.count(one) != 1]}"
+
+
+def class_change(starter):
+    """Nodes in Redis mode reload one by one. No subscriber misses or repeats a stored message."""
+    feed = partial(namespace, "feed:", "anonymous_subscribe = true")
+    serve(starter, feed('class = "best_effort"'), mode="redis")
+    links = {join(starter, "feed:a", node): [] for node in starter.nodes}
+    stored, sent = [], []
+
+    def publish(node):
+        sent.append(f"item {len(sent)}.")
+        parameters = {"channel": "feed:a", "data": sent[-1]}
+        answer = call_api(f"{starter.host}:{8000 + 10 * node}", "publish", parameters, {"X-API-Key": API_KEY})
+        if answer["result"].get("offset"):
+            stored.append(sent[-1])
+        return sent[-1] in stored
+
+    for is_stored in (True, False):
+        starter.configure(feed('class = "guaranteed"' if is_stored else 'class = "best_effort"'))
+        for node, process in starter.nodes.items():
+            process.send_signal(signal.SIGHUP)
+            until(lambda node=node, wanted=is_stored: publish(node) == wanted, "the reload", pause=0)
+            for other in [*starter.nodes] * 20:
+                publish(other)
+        for link, received in links.items():
+            while not {stored[-1], sent[-1]} <= set(received):
+                received += re.findall(r"item \d+\.", link.recv(30))
+            assert [item for item in received if item in stored] == stored
 
 
 def command(starter):
@@ -418,6 +447,6 @@ def level_memory(starter):
 TESTS = {mode: partial(under_traffic, mode=mode) for mode in ("standalone", "cluster", "redis")}
 TESTS |= {test.__name__: test for test in (command, hooks, new_rules, consumer, majority, watched, level_memory)}
 TESTS |= {test.__name__: test for test in (hook_key, stream_keys, many_revocations, full_revocations)}
-TESTS |= {test.__name__: test for test in (first_pusher_webhook, first_connect_hook)}
+TESTS |= {test.__name__: test for test in (first_pusher_webhook, first_connect_hook, class_change)}
 TESTS |= {f"room_prefix_{mode}": partial(room_prefix, mode=mode) for mode in ("standalone", "cluster")}
 main({name: (test, Starter) for name, test in TESTS.items()})

@@ -333,6 +333,23 @@ import Testing
         #expect(payloads(scene.hubMessages()) == ["1"])
     }
 
+    @Test("a room that becomes stored keeps its channel until the hub leaves it, unless the hub reads its stream")
+    func becomesStored() {
+        let scene = Scene()
+        scene.connect()
+        scene.core.receive(.register(hub: 1, partition, RoomName("best:a"), count: 1))
+        scene.core.receive(.register(hub: 1, partition, RoomName("r"), count: 1))
+        scene.core.follow(NamespaceTable([NamespacePolicy(deliveryClass: .bestEffort)]))
+        scene.message("chat_system:r", "1")
+        scene.core.follow(NamespaceTable([NamespacePolicy()]))
+        scene.message("chat_system:r", "2")
+        scene.message("chat_system:best:a", "3")
+        scene.core.receive(.unregister(hub: 1, partition, RoomName("best:a"), count: 1))
+        scene.message("chat_system:best:a", "4")
+        #expect(payloads(scene.hubMessages()) == ["1", "3"])
+        #expect(scene.core.counters.unplaced == 2)
+    }
+
     @Test("a recreated stream resets its room")
     func reset() {
         let scene = Scene()

@@ -174,6 +174,39 @@ struct DeliveryTests {
         await node.stop()
     }
 
+    @Test("a stalled reader is told of the queued messages of a room that is no longer stored")
+    func noLongerStored() async throws {
+        let node = try await TestNode.start {
+            $0.broadcastRoom = ""
+            $0.socketSendBuffer = 16 << 10
+        }
+        let slow = try RawClient(port: node.port, receiveBuffer: 8 << 10)
+        try #require(slow.upgrade("/ws?room=a") == 101 && slow.text()?.contains("joined") == true)
+        await flood(node, "a", 180)
+        await node.onLoop { broker, _ in
+            broker.storesRooms = false
+            broker.rooms[0].live = []
+            let session = SessionID(slot: 0, generation: broker.generations[0])
+            broker.directives.append(.resubscribe(session, RoomName("a")))
+        }
+        var (seen, text) = (0, slow.text())
+        while text.flatMap(number) != nil { (seen, text) = (seen + 1, slow.text()) }
+        #expect(text == #"{"type":"dropped","count":\#(180 - seen),"room":"a","reason":"slow"}"#)
+        await node.stop()
+    }
+
+    @Test("a reader with an empty queue is told at once of messages that the broker has dropped")
+    func droppedByBroker() async throws {
+        let node = try await startWithSmallBuffers()
+        let client = try RawClient(port: node.port)
+        try #require(client.upgrade("/ws?room=a") == 101 && client.text()?.contains("joined") == true)
+        await node.onLoop { broker, _ in
+            broker.directives.append(.dropped(SessionID(slot: 0, generation: broker.generations[0]), 0, count: 3))
+        }
+        #expect(client.text() == #"{"type":"dropped","count":3,"room":"a","reason":"slow"}"#)
+        await node.stop()
+    }
+
     @Test("a paused reader is told that it has missed the best-effort messages of a room that stops being stored")
     func pausedClassChange() async throws {
         let node = try await startWithSmallBuffers()

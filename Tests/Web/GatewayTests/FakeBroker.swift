@@ -35,6 +35,8 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
     private var waiting: [(token: RequestToken, room: RoomName, options: SubscribeOptions)] = []
     var nextError: RequestError?
     var nextOutcome: PublishOutcome?
+    /// False after a reload has made all rooms best-effort.
+    var storesRooms = true
     var priorities: [String: RoomPriority] = [:]
     var maxSessions = 10_000
     var retention: (count: UInt64, milliseconds: UInt64) = (0, 0)
@@ -375,7 +377,7 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
 
     func policy(for room: RoomName) -> NamespacePolicy {
         var policy = NamespacePolicy(
-            deliveryClass: room.description.hasPrefix("live:") ? .bestEffort : .guaranteed,
+            deliveryClass: room.description.hasPrefix("live:") || !storesRooms ? .bestEffort : .guaranteed,
             priority: priorities[room.description] ?? .normal,
             edits: room.description.hasPrefix("edit:") ? EditRules() : nil
         )

@@ -35,9 +35,7 @@ final class LiveDelivery {
         guard registry[room].isStored, epoch != 0 else {
             registry.noteBroadcast(in: room)
             for publication in publications { context.emit(.broadcast(room, publication)) }
-            for slot in registry[room].behind {
-                context.emit(.publications(registry.session(slot), room, publications))
-            }
+            for slot in registry[room].behind { offer(bestEffort: publications, to: slot, in: room) }
             if epoch != 0, let last = publications.last {
                 registry[room].epoch = epoch
                 registry[room].next = last.offset + 1
@@ -58,6 +56,17 @@ final class LiveDelivery {
         }
         guard !registry[room].behind.isEmpty else { return }
         catchUp.offer(publications, from: first.offset, through: last.offset, in: room)
+    }
+
+    /// In a room that stops being stored, these messages must not overtake the backlog of a slow session. A consumer
+    /// gets them anyway: it lags whenever its window is full, and goes by offsets, which they do not have.
+    private func offer(bestEffort publications: [Publication], to slot: UInt32, in room: HubRoomID) {
+        let isConsumer = registry.row(slot, room).flatMap { registry[slot, $0].ackWindow } != nil
+        if isConsumer || registry.lag(of: slot, in: room) == 0 {
+            context.emit(.publications(registry.session(slot), room, publications))
+        } else {
+            context.emit(.dropped(registry.session(slot), room, count: publications.count))
+        }
     }
 
     /// The relay has registered the room with an owner again. Retention may have removed messages that this node has

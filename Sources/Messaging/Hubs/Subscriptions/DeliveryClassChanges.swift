@@ -6,86 +6,128 @@ import Rooms
 /// The clients are told to resubscribe, because only a subscription to a stored room has a position. None of them
 /// misses a message that was acknowledged as guaranteed, even though nodes learn of the new class at different times:
 ///
-/// - The room becomes stored. Other nodes may already have stored messages; this node has delivered them and knows the
-///   last one. The new subscriptions continue after it.
+/// - The room becomes stored. Other nodes may already have stored messages. In a cluster, this node has delivered them
+///   and knows the last one, so the new subscriptions continue after it. In Redis mode, it has not read the room's
+///   stream, so it first searches for where these messages begin.
 /// - The room is no longer stored. It keeps its old class until every publish that was already accepted is decided, and
 ///   until lagging sessions have caught up. Best-effort messages are delivered in the meantime, too.
 final class DeliveryClassChanges {
     /// A room whose class no longer matches its namespace.
     private struct Change {
-        var room: HubRoomID
+        var name: RoomName
         var due: Instant
-        /// From this time on, the change no longer waits for lagging sessions.
+        /// From this time on, the change no longer waits for lagging sessions, and tells them what they miss.
         var deadline: Instant
+        var search: TimeSearch?
     }
 
     /// How long lagging sessions may delay a change.
     private static let timeout = Interval.seconds(60)
+    /// How far apart nodes in Redis mode may reload.
+    private static let reloadWindow = Interval.seconds(30)
 
     private let context: HubContext
     private let registry: SessionRegistry
-    private let subscribes: SubscribeRequests
+    private let router: RequestRouter
     private let registrations: RoomRegistrations
     private var pending: [Change] = []
+    /// The changes whose searches wait for a reply, by its number.
+    private var searching: [UInt64: Change] = [:]
+    /// Those that have their reply, and continue in the next turn.
+    private var answered: [Change] = []
     private var nextCheck = Instant.zero
 
-    init(
-        context: HubContext,
-        registry: SessionRegistry,
-        subscribes: SubscribeRequests,
-        registrations: RoomRegistrations
-    ) {
+    init(context: HubContext, registry: SessionRegistry, router: RequestRouter, registrations: RoomRegistrations) {
         self.context = context
         self.registry = registry
-        self.subscribes = subscribes
+        self.router = router
         self.registrations = registrations
     }
 
     /// Applies new namespaces, and schedules a change for each room that becomes stored or stops being stored.
-    func adopt(_ namespaces: NamespaceTable, awaitsPublishes: Bool) {
+    ///
+    /// - Parameter wall: see `Hub.follow(_:reloadedAt:)`.
+    func adopt(_ namespaces: NamespaceTable, reloadedAt wall: Timestamp?) {
         guard namespaces != context.settings.namespaces else { return }
         context.adopt(namespaces)
-        pending.removeAll()
+        var searches: [RoomName: TimeSearch] = [:]
+        for change in pending + searching.values + answered { searches[change.name] = change.search }
+        (pending, searching, answered) = ([], [:], [])
         nextCheck = context.now
         for room in registry.roomSlots where registry[room].subscribers > 0 {
             let policy = context.policy(for: registry[room].name)
             if policy.deliveryClass.isLogged == registry[room].isStored {
                 registry[room].policy = policy
             } else {
-                let due = registry[room].isStored && awaitsPublishes ? context.requestDeadline : context.now
-                pending.append(Change(room: room, due: due, deadline: due + DeliveryClassChanges.timeout))
+                pending.append(change(of: registry[room], at: wall, continuing: searches[registry[room].name]))
             }
         }
     }
 
-    var isDue: Bool { !pending.isEmpty && context.now >= nextCheck }
+    private func change(of room: SessionRegistry.Room, at wall: Timestamp?, continuing search: TimeSearch?) -> Change {
+        let (now, window) = (context.now, DeliveryClassChanges.reloadWindow)
+        let due = !room.isStored ? now : wall == nil ? context.requestDeadline : now + window
+        var change = Change(name: room.name, due: due, deadline: due + DeliveryClassChanges.timeout)
+        if let wall, !room.isStored, room.epoch == 0 {
+            change.search = search ?? TimeSearch(before: wall - min(now - room.addedAt, window).milliseconds)
+        }
+        return change
+    }
+
+    var isDue: Bool { !answered.isEmpty || !pending.isEmpty && context.now >= nextCheck }
 
     /// Call this at the start of a turn, when all messages of the previous one have been handed to the connections.
     func applyDue() {
         let now = context.now
-        nextCheck = now + .milliseconds(100)
-        let due = pending.filter { $0.due <= now }
-        pending.removeAll { $0.due <= now }
-        for change in due {
-            let room = registry[change.room]
-            let policy = context.policy(for: room.name)
-            // The slot may have been reused for another room.
-            guard room.subscribers > 0, room.isStored != policy.deliveryClass.isLogged else { continue }
-            if room.isStored {
-                if now < change.deadline, room.behind.contains(where: { isLagging($0, in: change.room) }) {
-                    pending.append(change)
-                    continue
-                }
-            } else if room.epoch != 0 {
-                let end = EpochChange(newAfter: Position(epoch: room.epoch, offset: room.next - 1))
-                subscribes.expectRenewals(in: change.room, after: end, liveNext: room.next)
-            }
-            registry[change.room].policy = policy
-            registrations.reset(room.name)
+        var due = answered
+        answered = []
+        if now >= nextCheck {
+            nextCheck = now + .milliseconds(100)
+            due += pending.filter { $0.due <= now }
+            pending.removeAll { $0.due <= now }
         }
+        for change in due { apply(change) }
     }
 
-    private func isLagging(_ slot: UInt32, in room: HubRoomID) -> Bool {
-        registry.row(slot, room).map { registry[slot, $0].next < registry[room].next } ?? false
+    private func apply(_ change: Change) {
+        // The room may have lost its subscribers, and got others with the new class.
+        guard let room = registry.room(named: change.name), registry[room].isStored != context.stores(change.name)
+        else { return }
+        if let search = change.search {
+            guard let end = search.result else { return read(from: search.offset, for: change) }
+            registry[room].epoch = end.epoch
+            registry[room].next = end.offset + 1
+        }
+        for slot in registry[room].behind where registry.lag(of: slot, in: room) > 0 {
+            guard context.now >= change.deadline else { return pending.append(change) }
+            context.emit(.dropped(registry.session(slot), room, count: registry.lag(of: slot, in: room)))
+        }
+        registry[room].policy = context.policy(for: change.name)
+        guard registry[room].isStored, registry[room].epoch != 0 else { return registrations.reset(change.name) }
+        let end = Position(epoch: registry[room].epoch, offset: registry[room].next - 1)
+        registrations.restart(change.name, EpochChange(newAfter: end))
+    }
+
+    // MARK: Searches
+
+    private func read(from offset: UInt64, for change: Change) {
+        let (number, partition) = (context.nextNumber(), context.partition(of: change.name))
+        searching[number] = change
+        router.fetch(RoomRequest.Fetch(token: number, partition: partition, room: change.name, from: offset, limit: 1))
+    }
+
+    /// Returns false if the reply is not for one of the searches. A failed read is retried without a deadline, because
+    /// clients could not resubscribe while Redis is unavailable anyway.
+    func receive(_ result: Result<FetchReply, RequestError>, number: UInt64) -> Bool {
+        guard var change = searching.removeValue(forKey: number) else { return false }
+        switch result {
+        case .success(let reply):
+            change.search?.receive(reply)
+            answered.append(change)
+        case .failure:
+            change.due = context.now + .seconds(1)
+            pending.append(change)
+        }
+        return true
     }
 }

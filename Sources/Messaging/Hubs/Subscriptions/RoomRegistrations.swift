@@ -38,9 +38,9 @@ final class RoomRegistrations {
             guard head.epoch == registry[room].epoch else { return restart(name, at: head) }
             guard head.next > registry[room].next else { return }
         }
-        if registry[room].isStored, head.next == 0 {
-            // The relay treats the room as best-effort. Either its class is about to change here, or the relay's shard
-            // has not learned of a change yet.
+        if registry[room].isStored, head.next == 0 || head.epoch == 0 && router.route == .cluster {
+            // The relay or the backplane treats the room as best-effort. Either its class is about to change here, or
+            // their shard has not learned of a change yet.
             registry[room].policy = context.policy(for: name)
             if registry[room].isStored { return registerAgain(room) }
         }

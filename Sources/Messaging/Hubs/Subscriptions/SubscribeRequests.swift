@@ -98,8 +98,8 @@ final class SubscribeRequests {
 
     private func addRoom(_ name: RoomName) -> HubRoomID {
         let name = name.compacted()
-        let partition = context.partition(of: name)
-        return registry.add(SessionRegistry.Room(name: name, policy: context.policy(for: name), partition: partition))
+        let (policy, partition) = (context.policy(for: name), context.partition(of: name))
+        return registry.add(.init(name: name, policy: policy, partition: partition, addedAt: context.now))
     }
 
     private func makeSubscription(for request: PendingSubscribe) -> SessionRegistry.Subscription {
@@ -138,6 +138,8 @@ final class SubscribeRequests {
         }
         guard !registry.hasPendingBroadcast(in: room) else { return registry.deferToNextTurn(request) }
         if registry[room].isStored { return starts.find(for: request, row: row) }
+        // The room is about to become stored.
+        if context.stores(registry[room].name) { return registry.wait(request) }
         guard request.options.ackWindow == nil else { return departures.refuse(request, with: .notStored) }
         registry.makeLive(request.session.slot, row)
         let wasRecovering = request.options.recover != nil

@@ -222,12 +222,13 @@ final class PubSubRooms {
         queue.received(channel: channel, payload: payload)
         guard let room = context.names.room(of: channel) else { return }
         let policy = context.policy(for: room)
-        guard !policy.deliveryClass.isLogged else {
+        // A room that has just become stored keeps its channel until its hubs have changed over.
+        guard interest[room] != nil else {
+            guard policy.deliveryClass.isLogged else { return }
             context.counters.unplaced += 1
             if context.counters.unplaced <= 10 { context.emit(.unplaced(room.description)) }
             return
         }
-        guard interest[room] != nil else { return }
         let body = ChannelPayload.decode(payload, policyTimeToLive: policy.messageTimeToLive)
         deliver(body[...], to: room, isLocal: false)
     }

@@ -21,12 +21,13 @@ final class StreamReaders {
     /// The hubs that subscribe to one room.
     struct Subscribers {
         /// Hubs that know the room's position and receive its messages.
-        fileprivate(set) var live: [Int] = []
+        fileprivate var live: [Int] = []
         /// Hubs that are waiting for the room's position.
         fileprivate var waiting: [Int] = []
         /// The next offset to deliver. It only advances while the room is being read.
         fileprivate(set) var next: UInt64 = 0
 
+        var all: [Int] { live + waiting }
         var hasLiveHubs: Bool { !live.isEmpty }
         var isEmpty: Bool { live.isEmpty && waiting.isEmpty }
     }

@@ -314,7 +314,10 @@ final class RedisBridge: Sendable {
         case .unplaced(let room):
             logger.warning(
                 "a message on the channel of a guaranteed room is dropped: it has no position in the room's stream",
-                metadata: ["room": "\(room)", "advice": "publish through a node, or make the room's class best_effort"]
+                metadata: [
+                    "room": "\(room)",
+                    "advice": "publish through a node, or make the room best_effort; all nodes need the same class",
+                ]
             )
         case .refused(let reason):
             events.append(kind: "redis", "Redis refused: \(reason)")

@@ -72,9 +72,7 @@ final class OutboundQueue {
         return nil
     }
 
-    func bestEffortCount(in room: HubRoomID) -> Int {
-        rows.joined().count { $0.frame.room == room && !$0.frame.isStored }
-    }
+    func count(where isIncluded: (OutboundFrame) -> Bool) -> Int { rows.joined().count { isIncluded($0.frame) } }
 
     /// Removes all frames of a room. Returns the offset of the first one.
     @discardableResult

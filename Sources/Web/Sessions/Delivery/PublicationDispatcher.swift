@@ -263,7 +263,7 @@ final class PublicationDispatcher {
         }
         if session.isPaused(room) {
             // A room that stops being stored has best-effort messages too, which cannot be read later.
-            if publication.offset == 0 { session.countDrops(1, in: record.name) }
+            if publication.offset == 0 { session.announceDrops(1, in: room) }
             return
         }
         if record.priority == .critical { hurry([session.id.slot]) }

@@ -260,18 +260,6 @@ import Testing
         scene.expect("read 1000 from 1; unregister")
     }
 
-    @Test("a room stays stored for accepted publishes, and a minute more for a session that lags", arguments: [2, 1])
-    func classChange(window: Int) {
-        let scene = HubScene()
-        scene.subscribe(SubscribeOptions(ackWindow: UInt32(window)))
-        scene.deliver(6..<8)
-        scene.hub.follow(NamespaceTable([NamespacePolicy(deliveryClass: .bestEffort)]))
-        scene.wait(milliseconds: window == 1 ? 69_900 : 9900)
-        scene.expect(window == 1 ? "started after 5 []; messages [6]" : "started after 5 []; messages [6, 7]")
-        scene.wait(milliseconds: 100)
-        scene.expect("resubscribe; unregister")
-    }
-
     @Test("an acknowledgement during a takeover's pause is sent when the pause ends")
     func pausedCursor() throws {
         let scene = HubScene()

@@ -76,18 +76,23 @@ final class HubScene {
         hub.receive(.channelReply(token: number, partition, result))
     }
 
+    /// Message N was published at the second N.
     private func messages(_ offsets: Range<UInt64>) -> [Publication] {
-        offsets.map { Publication(offset: $0, timestamp: 1, body: [0]) }
+        offsets.map { Publication(offset: $0, timestamp: $0 * 1000, body: [0]) }
     }
 
     // MARK: Output
 
     /// Compares the output since the last call. Of each step, the directives come before the requests.
     func expect(_ expected: String, at location: SourceLocation = #_sourceLocation) {
-        collect()
-        let actual = output.map { $0.count > 1 ? "\($0.count) × \($0.text)" : $0.text }.joined(separator: "; ")
-        output = []
+        let actual = takeOutput()
         #expect(actual == expected, sourceLocation: location)
+    }
+
+    func takeOutput() -> String {
+        collect()
+        defer { output = [] }
+        return output.map { $0.count > 1 ? "\($0.count) × \($0.text)" : $0.text }.joined(separator: "; ")
     }
 
     private func collect() {
@@ -113,6 +118,7 @@ final class HubScene {
         case .broadcast(_, let publication): return "broadcast \(publication.offset)"
         case .publications(_, _, let publications): return "messages \(publications.map(\.offset))"
         case .gap(_, _, let gap): return text(of: gap)
+        case .dropped(_, _, let count): return "dropped \(count)"
         case .resubscribe: return "resubscribe"
         case .published, .received, .channels, .patternSubscribed: return "ok"
         default: return "\(directive)"

@@ -17,7 +17,9 @@ import Testing
         for round in 0..<2 {
             for number in 0..<40 {
                 let name = RoomName("room \(number)")
-                let room = registry.add(.init(name: name, policy: .init(), partition: PartitionID(rawValue: 0)))
+                let room = registry.add(
+                    .init(name: name, policy: .init(), partition: PartitionID(rawValue: 0), addedAt: .zero)
+                )
                 #expect(registry.reserveSubscription(limit: 40))
                 registry.subscribe(slot, .init(room: room, serial: 0, options: SubscribeOptions()))
                 joined.append(room)

@@ -1,0 +1,136 @@
+import Foundation
+import Hubs
+import Primitives
+import Rooms
+import Testing
+
+/// What a hub does when a room with a subscriber starts or stops being stored.
+@Suite struct ClassChangeTests {
+    private let stored = NamespaceTable([NamespacePolicy()])
+    private let bestEffort = NamespaceTable([NamespacePolicy(deliveryClass: .bestEffort)])
+    /// What the backplane of Redis mode says of a best-effort room.
+    private let channel = RoomHead(epoch: 0, first: 1, next: 1)
+
+    // MARK: No longer stored
+
+    @Test("a room stays stored for accepted publishes, and a minute more for a session that lags", arguments: [2, 1])
+    func overlap(window: Int) {
+        let scene = HubScene()
+        scene.subscribe(SubscribeOptions(ackWindow: UInt32(window)))
+        scene.deliver(6..<8)
+        scene.hub.follow(bestEffort)
+        scene.wait(milliseconds: window == 1 ? 69_900 : 9900)
+        scene.expect(window == 1 ? "started after 5 []; messages [6]" : "started after 5 []; messages [6, 7]")
+        scene.wait(milliseconds: 100)
+        scene.expect(window == 1 ? "dropped 1; resubscribe; unregister" : "resubscribe; unregister")
+    }
+
+    @Test("in Redis mode, it stays stored for half a minute, for nodes that reload later")
+    func lateNodes() {
+        let scene = HubScene()
+        scene.subscribe()
+        scene.hub.follow(bestEffort, reloadedAt: 5000)
+        scene.wait(milliseconds: 29_900)
+        scene.deliver(0..<1, epoch: 0)
+        scene.deliver(6..<7)
+        scene.expect("started after 5 []; broadcast 0; broadcast 6")
+        scene.wait(milliseconds: 100)
+        scene.expect("resubscribe; unregister")
+    }
+
+    @Test("best-effort messages do not overtake a slow session's backlog")
+    func overtaking() {
+        let scene = HubScene()
+        scene.subscribe()
+        scene.hub.pause(scene.session, 0, nextOffset: 5)
+        scene.hub.sessionWritable(scene.session)
+        scene.hub.follow(bestEffort)
+        scene.deliver(0..<1, epoch: 0)
+        scene.expect("started after 5 []; broadcast 0; dropped 1; read 1000 from 5")
+        scene.answerRead()
+        scene.deliver(0..<1, epoch: 0)
+        scene.expect("messages [5]; broadcast 0; messages [0]")
+    }
+
+    @Test("a stored room that the backplane registers as a channel is registered again until both agree")
+    func backplaneFirst() {
+        let scene = HubScene()
+        scene.head = channel
+        scene.subscribe()
+        scene.expect("unregister; register")
+        scene.hub.follow(bestEffort, reloadedAt: 5000)
+        scene.hub.receive(.registered(scene.room, head: channel, live: true))
+        scene.expect("started after 0 []")
+    }
+
+    // MARK: Stored, in Redis mode
+
+    /// A session has been in a best-effort room for this long, when a reload at `second` makes the room stored.
+    private func reload(at second: UInt64, after seconds: UInt64, stream: RoomHead) -> HubScene {
+        let scene = HubScene { $0.namespaces = bestEffort }
+        scene.wait(milliseconds: 500_000)
+        scene.head = channel
+        scene.subscribe()
+        scene.wait(milliseconds: seconds * 1000)
+        scene.expect("started after 0 []")
+        scene.head = stream
+        scene.hub.follow(stored, reloadedAt: second * 1000)
+        scene.wait(milliseconds: 0)
+        return scene
+    }
+
+    /// Lets the search finish, and returns what the renewed subscription starts with.
+    private func renew(_ scene: HubScene) -> String {
+        for _ in 0..<8 where scene.hub.roomCount > 0 {
+            scene.answerRead()
+            scene.wait(milliseconds: 0)
+        }
+        #expect(scene.takeOutput().hasSuffix("resubscribe; unregister"))
+        scene.subscribe()
+        scene.answerReads()
+        return scene.takeOutput().components(separatedBy: "; ").last ?? ""
+    }
+
+    @Test("a session gets what other nodes have stored since it joined, and nothing older", arguments: 1...23)
+    func earlyNodes(joined: UInt64) {
+        let scene = reload(at: 30, after: 30 - joined, stream: RoomHead(epoch: 5, first: 1, next: 22))
+        let first = min(joined, 22)
+        #expect(renew(scene) == "started after \(first - 1) \(Array(first..<22))")
+    }
+
+    @Test("it gets at most the last half minute, and is told of what retention has removed")
+    func bounds() {
+        let long = reload(at: 50, after: 49, stream: RoomHead(epoch: 5, first: 3, next: 22))
+        #expect(renew(long) == "started after 19 [20, 21]")
+        let trimmed = reload(at: 30, after: 29, stream: RoomHead(epoch: 5, first: 3, next: 5))
+        #expect(renew(trimmed) == "started after 2 [3, 4] with trimmed gap 1...2")
+        let empty = reload(at: 30, after: 29, stream: RoomHead(epoch: 5, first: 1, next: 1))
+        #expect(renew(empty) == "started after 0 []")
+    }
+
+    @Test("the search outlasts an outage, another reload and a new epoch")
+    func interruptions() {
+        let scene = reload(at: 30, after: 11, stream: RoomHead(epoch: 4, first: 1, next: 3))
+        scene.answerRead(failure: .busy)
+        scene.wait(milliseconds: 900)
+        scene.deliver(0..<1, epoch: 0)
+        scene.expect("read 1 from 1; broadcast 0")
+        scene.wait(milliseconds: 99_100)
+        scene.answerRead()
+        scene.hub.follow(NamespaceTable([NamespacePolicy(retentionCount: 99)]), reloadedAt: 130_000)
+        scene.wait(milliseconds: 0)
+        scene.head = RoomHead(epoch: 5, first: 1, next: 22)
+        #expect(renew(scene) == "started after 18 [19, 20, 21]")
+    }
+
+    @Test("a consumer that comes during the search waits for it")
+    func newConsumer() throws {
+        let scene = reload(at: 30, after: 1, stream: RoomHead(epoch: 5, first: 1, next: 2))
+        let token = RequestToken(session: try #require(scene.hub.openSession()), command: 1)
+        scene.hub.subscribe(token, room: scene.room, options: SubscribeOptions(ackWindow: 1))
+        scene.answerRead()
+        scene.wait(milliseconds: 0)
+        scene.hub.receive(.registered(scene.room, head: scene.head, live: true))
+        scene.expect("read 1 from 1; resubscribe; started after 1 []; unregister; register")
+    }
+}
