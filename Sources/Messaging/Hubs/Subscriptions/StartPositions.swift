@@ -22,6 +22,8 @@ final class StartPositions {
         var wantsLatest = false
         /// A quorum has to confirm that the node which answers still owns the room.
         var needsQuorum = false
+        /// Where a renewal was to continue, in an epoch that has ended since.
+        var formerPosition: Position?
         var gap: Gap?
         /// The first messages after `offset`. More may be read later.
         var publications: [Publication] = []
@@ -127,7 +129,7 @@ final class StartPositions {
             let isSameHistory = last.epoch == epoch || formerEpochs.contains { $0.epoch == last.epoch }
             // If the history has restarted again, the messages of its new epoch are newer than the client's last one.
             let offset = isSameHistory ? last.offset : formerEpochs.last?.end ?? 0
-            start = Start(offset: min(offset, head), wasRecovering: false)
+            start = Start(offset: min(offset, head), wasRecovering: false, formerPosition: isSameHistory ? nil : last)
         } else {
             start = Start(offset: head, wasRecovering: false)
         }
@@ -147,6 +149,10 @@ final class StartPositions {
             // successor, so read again with a quorum. If that was already done, the position is from another history.
             if start.needsQuorum { start = request.options.latestOnly ? .latest(reply.head.next - 1) : .newEpoch }
             start.needsQuorum = true
+            return send(.readMessages(start), for: request, row: row)
+        }
+        if let last = start.formerPosition.take(), !reply.lineage.isEmpty {
+            start.offset = min(last.offset, reply.lineage.end(of: last.epoch))
             return send(.readMessages(start), for: request, row: row)
         }
         start.skip(toFirstRetained: reply.head.first, fromBeginning: request.options.fromBeginning)

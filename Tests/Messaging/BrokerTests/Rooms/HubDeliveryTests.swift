@@ -210,6 +210,20 @@ import Testing
         scene.expect("read 1000 from 6; started after 5 [6, 7]")
     }
 
+    @Test("a renewal continues where it was if yet another epoch has begun", arguments: [true, false])
+    func epochDuringRenewal(sharesHistory: Bool) {
+        let scene = HubScene()
+        scene.subscribe()
+        scene.hub.receive(.roomReset(scene.room, EpochChange(newAfter: Position(epoch: 6, offset: 5))))
+        scene.expect("started after 5 []; resubscribe; unregister")
+        scene.head = RoomHead(epoch: 7, first: 1, next: 8)
+        if sharesHistory { scene.lineage.close(at: Position(epoch: 6, offset: 6)) }
+        scene.subscribe()
+        scene.answerReads()
+        let rest = sharesHistory ? "read 1000 from 6; started after 5 [6, 7]" : "started after 0 \(Array(1...7))"
+        scene.expect("read 1000 from 1; \(rest)")
+    }
+
     @Test("a new cursor stays before a gap, and failures only grow until their message is acknowledged")
     func cursorDetails() throws {
         let scene = HubScene()

@@ -10,6 +10,7 @@ final class HubScene {
     let room = RoomName("a")
     /// The room as its owner has it. The messages 1 and 2 have expired.
     var head = RoomHead(epoch: 5, first: 3, next: 6)
+    var lineage = EpochLineage()
     /// The requests that have no answer yet.
     private var reads: [RoomRequest.Fetch] = []
     private var questions: [(number: UInt64, partition: PartitionID)] = []
@@ -56,6 +57,7 @@ final class HubScene {
         let wanted = messages(head.first..<head.next).filter { $0.offset >= read.from }
         reply.publications = Array(wanted.prefix(Int(read.limit)))
         reply.cursor = cursor
+        reply.lineage = lineage
         hub.receive(.fetched(token: read.token, room, .success(reply)))
     }
 
