@@ -17,6 +17,8 @@ package enum Feature: CaseIterable, Sendable {
     case replicaReads
     case reloads
     case streams
+    /// The reloads make a room start and stop being stored.
+    case classChanges
 
     /// A run in which this has happened has really used the feature.
     package var witness: Sometimes {
@@ -45,6 +47,7 @@ package enum Feature: CaseIterable, Sendable {
         case .replicaReads: .replicaAnswered
         case .reloads: .reloaded
         case .streams: .streamExact
+        case .classChanges: .classChanged
         }
     }
 }
@@ -119,7 +122,7 @@ package struct Scenario: Equatable, Sendable {
             if feature == .edits { return SplitMix64.mix(seed &+ 5) % 16 < featureShare }
             if feature == .outbox { return SplitMix64.mix(seed &+ 6) % 16 < featureShare }
             if feature == .replicaReads { return SplitMix64.mix(seed &+ 7) % 16 < featureShare }
-            if feature == .reloads { return SplitMix64.mix(seed &+ 9) % 16 < featureShare }
+            if feature == .reloads || feature == .classChanges { return SplitMix64.mix(seed &+ 9) % 16 < featureShare }
             if feature == .streams { return SplitMix64.mix(seed &+ 12) % 16 < featureShare }
             return random.chance(feature == .standby || feature == .upgrade ? 4 : featureShare, in: 16)
         }

@@ -121,6 +121,7 @@ package enum Sometimes: String, CaseIterable, Sendable {
     case lockTaken = "lock taken"
     case replicaAnswered = "read answered by a replica that is not the owner"
     case reloaded = "a node reloaded its file"
+    case classChanged = "a subscriber's room started or stopped being stored"
     case pusherChannelsExact = "a Pusher webhook's receiver knew the channels after changes of their prefix"
     case streamExact = "every message of a durable stream found once"
     case webhookDelivered = "webhook delivered"

@@ -5,15 +5,15 @@ import Primitives
 import Rooms
 import Sessions
 
-/// An operator who keeps reloading single nodes, so that their files differ in a namespace that nobody uses. The other
-/// clients must notice nothing, and in the end the cluster must agree on the file that most nodes have.
+/// An operator who keeps reloading single nodes, so that their files differ in a namespace that only `ClassWatcher`
+/// uses. The other clients must notice nothing, and in the end the cluster must agree on the file that most nodes have.
 final class Reloader: Client {
     private lazy var random = Xoshiro256(seed: SplitMix64.mix(simulation.scenario.seed &+ 8))
 
     override func begin() {
         guard !isStopped, simulation.isFaultPhase else { return }
         let nodes = simulation.clusters.flatMap(\.nodes).filter(Reloader.canReload)
-        if !nodes.isEmpty { reload(random.pick(nodes), adding: random.pick(["spare:a", "spare:b"])) }
+        if !nodes.isEmpty { reload(random.pick(nodes), adding: random.pick([ClassWatcher.prefix, "spare:b"])) }
         after(random.milliseconds(10...400)) { [unowned self] in begin() }
     }
 
@@ -22,11 +22,13 @@ final class Reloader: Client {
     }
 
     private func reload(_ node: SimulatedNode, adding prefix: String) {
+        let isBestEffort = prefix == ClassWatcher.prefix && simulation.scenario.has(.classChanges)
         let prefix = Array(prefix.utf8)
+        let policy = NamespacePolicy(prefix: prefix, deliveryClass: isBestEffort ? .bestEffort : .guaranteed)
         for (shard, broker) in node.brokers.enumerated() {
             var own = broker.settings.shared
             own.namespaces = NamespaceTable(
-                own.namespaces.policies + [NamespacePolicy(prefix: prefix)],
+                own.namespaces.policies + [policy],
                 limits: own.namespaces.limits
             )
             let event = NodeEvent.edge(shard: shard) { [own, unowned broker, unowned self] edges in

@@ -67,6 +67,7 @@ enum Workload {
         case .outbox: return [OutboxWriter(simulation)]
         case .reloads:
             return [Reloader(simulation)] + (simulation.scenario.has(.lifecycle) ? [PusherBackend(simulation)] : [])
+        case .classChanges: return times(3) { ClassWatcher(simulation) }
         case .streams:
             return [StreamAppender(simulation), Reader(simulation, rooms: [StreamAppender.room.description])]
         case .replicaReads:
