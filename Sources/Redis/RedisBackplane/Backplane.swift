@@ -192,16 +192,20 @@ package final class Backplane {
 
     var roomCount: UInt64 { UInt64(streams.count + pubSub.count) }
 
-    func holds(_ room: RoomName) -> Bool { streams[room] != nil || pubSub.holds(room) }
+    func holds(_ room: RoomName, _ medium: RoomMedium) -> Bool {
+        medium == .stream ? streams[room] != nil : pubSub.holds(room)
+    }
+
     func publish(_ body: ArraySlice<UInt8>, to room: RoomName) { pubSub.publish(body, to: room) }
     func resume(_ attempt: StreamFetcher.Attempt) { fetcher.start(attempt) }
     func takeReferrals() -> [Referral] { context.takeReferrals() }
 
     /// A hub keeps reading the stream of a room that is no longer stored for a while (see `DeliveryClassChanges`).
     /// Meanwhile, it needs the room's best-effort messages too.
-    package func follow(_ namespaces: NamespaceTable) {
+    package func follow(_ namespaces: NamespaceTable, channelHolder: (RoomName) -> Backplane) {
         context.follow(namespaces)
         for case let room? in streams.slots {
+            let pubSub = channelHolder(room.name).pubSub
             for hub in room.subscribers.all {
                 if isStored(room.name) {
                     pubSub.unregister(hub: hub, from: room.name)
@@ -220,9 +224,9 @@ package final class Backplane {
     }
 
     /// Gives up the rooms that belong on other servers, unless they are waiting for replies.
-    func release(_ placement: (RoomName) -> Handover.Placement) -> Handover {
+    func release(_ placement: (RoomName, RoomMedium) -> Handover.Placement) -> Handover {
         var handover = Handover()
-        for case let room? in streams.slots where placement(room.name) != .here {
+        for case let room? in streams.slots where placement(room.name, .stream) != .here {
             guard !room.appends.isAwaitingReply else {
                 handover.isComplete = false
                 continue
@@ -232,8 +236,8 @@ package final class Backplane {
             streams.remove(room)
             handover.streams.append(room)
         }
-        pubSub.release(into: &handover, placement)
-        cursors.release(into: &handover, placement)
+        pubSub.release(into: &handover) { placement($0, .channel) }
+        cursors.release(into: &handover) { placement($0, .stream) }
         finishRestoringIfReady()
         return handover
     }

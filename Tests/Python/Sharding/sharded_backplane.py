@@ -1,11 +1,12 @@
 """Keeps Redis mode under load while its masters are resharded, replaced and killed, and checks what clients see.
 
-Usage: sharded_backplane.py VENCEJO REDIS_SERVER resharding|failover|independent|mistakes
+Usage: sharded_backplane.py VENCEJO REDIS_SERVER resharding|failover|independent|classes|mistakes
 """
 
 import asyncio
 import itertools
 import json
+import re
 import signal
 import sys
 import tempfile
@@ -87,7 +88,7 @@ class Client:
                     self.tasks.append(asyncio.create_task(self.subscribe(push["channel"])))
                 elif "id" in message:
                     room, reply = self.waiting.pop(message["id"])
-                    if "subscribe" in message and room in STORED:
+                    if "epoch" in message.get("subscribe", {}):
                         self.on_subscribed(room, message["subscribe"])
                     reply.set_result(message)
 
@@ -270,6 +271,21 @@ async def independent(root: Path) -> None:
     await nodes.report(1, "different list of servers")
 
 
+async def classes(root: Path) -> None:
+    """Reloads swap the classes of all rooms, whose streams and channels are mostly on different masters."""
+    _, _, nodes = await start_cluster(root)
+    load = await Load().start(nodes)
+    swapped = {"guaranteed": "best_effort", "best_effort": "guaranteed"}
+    for turn in range(2):
+        nodes.file.write_text(re.sub("|".join(swapped), lambda found: swapped[found[0]], nodes.file.read_text()))
+        assert (await asyncio.to_thread(nodes.run, "reload")).returncode == 0
+        await load.flows(f"after reload {turn}")
+    await load.check(is_lossless=False, rooms=[])
+    for client, room in itertools.product(load.clients, STORED + BEST_EFFORT):
+        offsets = [offset for _, offset, _ in client.seen[room] if offset]
+        assert offsets and offsets == list(range(1, len(offsets) + 1)), f"{room}: {offsets}"
+
+
 async def mistakes(root: Path) -> None:
     plain, empty = Server(REDIS, root, clustered=False), Server(REDIS, root, clustered=True)
     whole, _ = await Cluster(REDIS, root).add_shard(0, 16383)
@@ -294,7 +310,7 @@ async def mistakes(root: Path) -> None:
 
 with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as directory:
     try:
-        scenarios = {function.__name__: function for function in (resharding, failover, independent, mistakes)}
+        scenarios = {function.__name__: function for function in (resharding, failover, independent, classes, mistakes)}
         asyncio.run(scenarios[SCENARIO](Path(directory)))
     except Exception:
         for path in Path(directory).glob("node-*.log"):

@@ -325,7 +325,7 @@ import Testing
         scene.core.receive(.register(hub: 1, partition, RoomName("r"), count: 1))
         scene.open(epoch: 50, next: 4)
         _ = scene.hubMessages()
-        scene.core.follow(NamespaceTable([NamespacePolicy(deliveryClass: .bestEffort)]))
+        scene.core.follow(NamespaceTable([NamespacePolicy(deliveryClass: .bestEffort)])) { _ in scene.core }
         #expect(scene.hubMessages().isEmpty, "another confirmation would reset the hub's positions")
         scene.message("chat_system:r", "1")
         scene.core.receive(.unregister(hub: 1, partition, RoomName("r"), count: 1))
@@ -339,9 +339,9 @@ import Testing
         scene.connect()
         scene.core.receive(.register(hub: 1, partition, RoomName("best:a"), count: 1))
         scene.core.receive(.register(hub: 1, partition, RoomName("r"), count: 1))
-        scene.core.follow(NamespaceTable([NamespacePolicy(deliveryClass: .bestEffort)]))
+        scene.core.follow(NamespaceTable([NamespacePolicy(deliveryClass: .bestEffort)])) { _ in scene.core }
         scene.message("chat_system:r", "1")
-        scene.core.follow(NamespaceTable([NamespacePolicy()]))
+        scene.core.follow(NamespaceTable([NamespacePolicy()])) { _ in scene.core }
         scene.message("chat_system:r", "2")
         scene.message("chat_system:best:a", "3")
         scene.core.receive(.unregister(hub: 1, partition, RoomName("best:a"), count: 1))

@@ -332,6 +332,32 @@ import Testing
         }
     }
 
+    @Test("while a room's class changes, its stream and its channel are each on the master of their own slot")
+    func classChange() throws {
+        var settings = BackplaneSettings()
+        settings.topology = .cluster
+        let router = BackplaneRouter([a], settings: settings, now: .zero, wall: 0)
+        router.tick()
+        for case .query(_, _, let answer) in router.output { answer(.success([slots, text("cluster_state:ok")])) }
+        let names = RedisNames(settings)
+        func isOnFirst(_ key: [UInt8]) -> Bool { HashSlot.slot(of: key) < 8192 }
+        let rooms = (0..<20).map { RoomName("r\($0)") }
+        let room = try #require(rooms.first { isOnFirst(names.stream(of: $0)) && !isOnFirst(names.channel(of: $0)) })
+        func held() -> [[Bool]] {
+            router.masters.map { [$0.core.holds(room, .stream), $0.core.holds(room, .channel)] }
+        }
+        let bestEffort = NamespaceTable([NamespacePolicy(deliveryClass: .bestEffort)])
+        router.follow(bestEffort)
+        router.receive(.register(hub: 0, partition, room, count: 1))
+        router.follow(NamespaceTable([NamespacePolicy()]))
+        router.receive(.register(hub: 1, partition, room, count: 1))
+        #expect(held() == [[true, false], [false, true]])
+        router.receive(.unregister(hub: 0, partition, room, count: 1))
+        #expect(held() == [[true, false], [false, false]])
+        router.follow(bestEffort)
+        #expect(held() == [[true, false], [false, true]])
+    }
+
     @Test("a request pauses after three rounds, a move is recent for 400 ms, and an unused server stays a second")
     func settling() throws {
         var settings = BackplaneSettings()
@@ -344,14 +370,15 @@ import Testing
             #expect(request.needsPause == pauses)
         }
         let room = RoomName("r")
-        let (former, reply) = (table.home(of: room), RESPValue.error("MOVED \(table.slot(of: room)) c:1"))
+        let former = table.home(of: room, .stream)
+        let reply = RESPValue.error("MOVED \(table.slot(of: room, .stream)) c:1")
         table.follow(try #require(Redirect(reply, from: a)), from: former, room: nil)
         _ = table.server(at: RedisAddress(host: "d", port: 1))
         for (time, hosts) in [(UInt64(399), "?"), (400, ""), (999, ""), (1000, "d")] {
             table.advance(now: Instant.zero + Interval.milliseconds(time), wall: 0)
             let removed: String = table.removeUnused().map(\.address.host).joined()
             let wanted: Handover.Placement = time < 400 ? .justMoved : .elsewhere
-            #expect(removed == hosts && table.placement(of: room, on: former) == wanted)
+            #expect(removed == hosts && table.placement(of: room, .stream, on: former) == wanted)
         }
     }
 }

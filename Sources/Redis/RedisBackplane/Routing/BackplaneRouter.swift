@@ -6,8 +6,8 @@ import Rooms
 /// Spreads the rooms over the masters, without I/O. Each master has a `Backplane` of its own, so its link, history and
 /// failures affect only its rooms.
 ///
-/// A room's state is in one backplane at a time. When its slot moves, by failover or by resharding, the old backplane
-/// hands it over once nothing is in flight. The new one then opens the stream as it would after a reconnect.
+/// A stream's or channel's state is in one backplane at a time. When its slot moves, by failover or by resharding, the
+/// old backplane hands it over once nothing is in flight. The new one then opens the stream as after a reconnect.
 package final class BackplaneRouter {
     /// Work for the caller, in order. It also runs the output of each open server's backplane.
     package enum Directive {
@@ -83,7 +83,7 @@ package final class BackplaneRouter {
         let requests = pausedRequests
         pausedFetches = []
         pausedRequests = []
-        for attempt in fetches { table.home(of: attempt.room).core.resume(attempt) }
+        for attempt in fetches { table.home(of: attempt.room, .stream).core.resume(attempt) }
         for request in requests { send(request) }
         openNewServers()
         output += table.removeUnused().map(Directive.close)
@@ -122,24 +122,20 @@ package final class BackplaneRouter {
         case .announce(_, let room, let body): publish((room, body), wasReturned: false)
         case .publish(_, _, _, let command, _, _):
             let room = command.withUnsafeBytes { try? PublishCommand(decoding: $0, of: command).room }
-            (room.map(holder) ?? table.anyServer).core.receive(request)
-        case .register(_, _, let room, _), .unregister(_, _, let room, _): holder(of: room).core.receive(request)
-        case .fetch(_, let fetch): table.home(of: fetch.room).core.receive(request)
-        case .saveCursors(_, _, let room, _): table.home(of: room).core.receive(request)
-        case .acknowledge(_, let update, _): table.home(of: update.room).core.receive(request)
+            (room.map { table.holder(of: $0, .stream) } ?? table.anyServer).core.receive(request)
+        case .register(_, _, let room, _): table.holder(of: room, table.medium(of: room)).core.receive(request)
+        case .unregister: for server in table.servers { server.core.receive(request) }
+        case .fetch(_, let fetch): table.home(of: fetch.room, .stream).core.receive(request)
+        case .saveCursors(_, _, let room, _): table.home(of: room, .stream).core.receive(request)
+        case .acknowledge(_, let update, _): table.home(of: update.room, .stream).core.receive(request)
         case .subscriberCount, .patterns, .announceCounted, .channelQuery, .presence, .lifecycle: break
         }
-    }
-
-    /// Requests follow a room's state rather than its slot, so that they cannot overtake earlier ones.
-    private func holder(of room: RoomName) -> BackplaneServer {
-        table.servers.first { $0.core.holds(room) } ?? table.home(of: room)
     }
 
     private var holdTime: Interval { HeldPublishes.delay + (awaitsReturns ? settings.socketTimeout : .zero) }
 
     private func publish(_ message: HeldPublishes.Message, wasReturned: Bool) {
-        let slot = table.slot(of: message.room)
+        let slot = table.slot(of: message.room, .channel)
         guard held.contains(slot) || table.hasMoved(slot, within: holdTime) else {
             return table.owner(of: slot).core.publish(message.body, to: message.room)
         }
@@ -149,7 +145,7 @@ package final class BackplaneRouter {
 
     private func releasePublishes() {
         for (room, body) in held.take(where: { [table, holdTime] in !table.hasMoved($0, within: holdTime) }) {
-            table.home(of: room).core.publish(body, to: room)
+            table.home(of: room, .channel).core.publish(body, to: room)
         }
     }
 
@@ -231,10 +227,10 @@ package final class BackplaneRouter {
 
     /// Returns false if the server still has rooms that belong elsewhere.
     private func handOver(from server: BackplaneServer) -> Bool {
-        let handover = server.core.release { table.placement(of: $0, on: server) }
-        for room in handover.streams { table.home(of: room.name).core.adopt(room) }
-        for channel in handover.channels { table.home(of: channel.room).core.adopt(channel) }
-        for update in handover.cursors { table.home(of: update.room).core.adopt(update) }
+        let handover = server.core.release { table.placement(of: $0, $1, on: server) }
+        for room in handover.streams { table.home(of: room.name, .stream).core.adopt(room) }
+        for channel in handover.channels { table.home(of: channel.room, .channel).core.adopt(channel) }
+        for update in handover.cursors { table.home(of: update.room, .stream).core.adopt(update) }
         if handover.publishes == nil { awaitsReturns = true }
         for item in handover.publishes ?? [] { publish((item.room, item.body), wasReturned: true) }
         return handover.isComplete

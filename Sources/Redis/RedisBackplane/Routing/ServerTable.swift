@@ -22,6 +22,9 @@ package final class BackplaneServer {
     var isUp: Bool { core.link.phase == .up }
 }
 
+/// What carries a room's messages. While its class changes, a room has both. On Redis Cluster, their slots differ.
+enum RoomMedium { case stream, channel }
+
 /// The servers in use, and which of them each slot and each room belongs on.
 final class ServerTable {
     /// How long news of a move may take to reach every cluster node.
@@ -77,7 +80,12 @@ final class ServerTable {
 
     func follow(_ namespaces: NamespaceTable) {
         settings.namespaces = namespaces
-        for server in servers { server.core.follow(namespaces) }
+        for server in servers { server.core.follow(namespaces) { holder(of: $0, .channel).core } }
+    }
+
+    /// The medium of new subscriptions.
+    func medium(of room: RoomName) -> RoomMedium {
+        settings.namespaces.deliveryClass(of: room).isLogged ? .stream : .channel
     }
 
     /// For commands without a key.
@@ -85,20 +93,26 @@ final class ServerTable {
 
     func owner(of slot: Int) -> BackplaneServer { owners.isEmpty ? servers[0] : owners[slot] }
 
-    func slot(of room: RoomName) -> Int {
+    func slot(of room: RoomName, _ medium: RoomMedium) -> Int {
         guard settings.topology == .cluster else { return Int(room.slot) }
-        let isStored = settings.namespaces.policy(for: room).deliveryClass.isLogged
-        return Int(HashSlot.slot(of: isStored ? names.stream(of: room) : names.channel(of: room)))
+        return Int(HashSlot.slot(of: medium == .stream ? names.stream(of: room) : names.channel(of: room)))
     }
 
-    func home(of room: RoomName) -> BackplaneServer { imports[room] ?? owner(of: slot(of: room)) }
+    func home(of room: RoomName, _ medium: RoomMedium) -> BackplaneServer {
+        (medium == .stream ? imports[room] : nil) ?? owner(of: slot(of: room, medium))
+    }
+
+    /// Requests follow a room's state rather than its slot, so that they cannot overtake earlier ones.
+    func holder(of room: RoomName, _ medium: RoomMedium) -> BackplaneServer {
+        servers.first { $0.core.holds(room, medium) } ?? home(of: room, medium)
+    }
 
     func hasMoved(_ slot: Int, within period: Interval) -> Bool { lastMoves[slot].map { now - $0 < period } ?? false }
 
-    func placement(of room: RoomName, on server: BackplaneServer) -> Handover.Placement {
-        if home(of: room) === server { return .here }
+    func placement(of room: RoomName, _ medium: RoomMedium, on server: BackplaneServer) -> Handover.Placement {
+        if home(of: room, medium) === server { return .here }
         // Subscriptions must have moved well before `HeldPublishes.delay` ends.
-        return hasMoved(slot(of: room), within: .milliseconds(400)) ? .justMoved : .elsewhere
+        return hasMoved(slot(of: room, medium), within: .milliseconds(400)) ? .justMoved : .elsewhere
     }
 
     // MARK: Changes
@@ -149,7 +163,7 @@ final class ServerTable {
 
     private func finishMoves() {
         guard settings.topology == .cluster else { return }
-        dropImports { room, _ in lastMoves[slot(of: room)] == now }
+        dropImports { room, _ in lastMoves[slot(of: room, .stream)] == now }
         // Every node finds the same tag for a master: the lowest number that hashes to one of its slots.
         var untagged = servers.filter { $0.slotCount > 0 }
         for server in servers { server.core.use(localTag: nil) }
