@@ -225,7 +225,9 @@ class ClientSession: SessionDefaults {
 
     /// The broker has ended a subscription.
     final func resubscribe(_ name: RoomName) {
-        guard let row = row(of: name) else { return }
+        // Each of the room's messages is then either written, or in the queue and about to be removed.
+        flush(edge.dispatcher.delivery.take(id.slot))
+        guard !hasEnded, let row = row(of: name) else { return }
         let membership = memberships.remove(at: row)
         departed(from: membership)
         if membership.room >= 0, let unsent {

@@ -195,6 +195,20 @@ struct DeliveryTests {
         await node.stop()
     }
 
+    @Test("a stalled event stream stays open through a renewal, and misses nothing")
+    func stalledEventStream() {
+        let node = SessionTests.Node.quiet()
+        let reader = EdgePeer(node, "GET /sse?room=a")
+        node.publish("a", "1")
+        reader.gets("'data':1")
+        reader.stream.handler?.writabilityChanged(false)
+        node.publish("a", "2", "3")
+        node.cancelSubscriptions()
+        reader.stream.handler?.writabilityChanged(true)
+        node.settle()
+        reader.gets("event: joined…'data':2…'data':3", without: "disconnect")
+    }
+
     @Test("a reader with an empty queue is told at once of messages that the broker has dropped")
     func droppedByBroker() async throws {
         let node = try await startWithSmallBuffers()

@@ -120,13 +120,13 @@ class EventSession: ClientSession, SessionProtocol {
     }
 
     /// Writes this turn's events, and detaches a room that was left from its position. Returns the position's index,
-    /// or nil if there is none or if events are still waiting.
+    /// or nil if there is none.
     @discardableResult
     private func settle(_ room: HubRoomID) -> Int? {
         flush(edge.dispatcher.delivery.take(id.slot))
         guard let index = stamp.positions.index(of: room) else { return nil }
         stamp.set(index, room: -1, position: stamp.positions[index])
-        return isBehind ? nil : index
+        return index
     }
 
     override func presenceChanged(in membership: Membership) {
