@@ -19,8 +19,12 @@ import Testing
         scene.subscribe(SubscribeOptions(ackWindow: UInt32(window)))
         scene.deliver(6..<8)
         scene.hub.follow(bestEffort)
-        scene.wait(milliseconds: window == 1 ? 69_900 : 9900)
+        scene.wait(milliseconds: 9900)
         scene.expect(window == 1 ? "started after 5 []; messages [6]" : "started after 5 []; messages [6, 7]")
+        scene.wait(milliseconds: 100)
+        scene.answerRead()
+        if window == 1 { scene.wait(milliseconds: 59_900) }
+        scene.expect("look up")
         scene.wait(milliseconds: 100)
         scene.expect(window == 1 ? "dropped 1; resubscribe; unregister" : "resubscribe; unregister")
     }
@@ -35,7 +39,40 @@ import Testing
         scene.deliver(6..<7)
         scene.expect("started after 5 []; broadcast 0; broadcast 6")
         scene.wait(milliseconds: 100)
-        scene.expect("resubscribe; unregister")
+        scene.answerRead()
+        scene.wait(milliseconds: 0)
+        scene.expect("look up; resubscribe; unregister")
+    }
+
+    @Test("a node that was cut off first gets what was stored meanwhile", arguments: [5, 6] as [UInt64])
+    func cutOff(epoch: UInt64) {
+        let scene = HubScene()
+        scene.subscribe()
+        scene.hub.follow(bestEffort)
+        scene.wait(milliseconds: 10_000)
+        scene.answerRead(failure: .noQuorum)
+        scene.wait(milliseconds: 100_000)
+        scene.head = RoomHead(epoch: epoch, first: 3, next: epoch == 5 ? 8 : 6)
+        scene.answerRead()
+        for _ in 1...2 { scene.wait(milliseconds: 100_000) }
+        scene.expect("started after 5 []; 3 × look up")
+        if epoch == 5 {
+            scene.deliver(6..<8)
+        } else {
+            scene.hub.receive(.roomReset(scene.room, EpochChange(newAfter: Position(epoch: 6, offset: 7))))
+        }
+        scene.answerRead()
+        scene.wait(milliseconds: 0)
+        scene.expect((epoch == 5 ? "broadcast 6; broadcast 7" : "dropped 2") + "; resubscribe; unregister")
+    }
+
+    @Test("a room whose registration has no answer yet changes at once")
+    func unanswered() {
+        let scene = HubScene()
+        scene.hub.subscribe(scene.token, room: scene.room, options: SubscribeOptions())
+        scene.hub.follow(bestEffort)
+        scene.wait(milliseconds: 0)
+        scene.expect("register; unregister; register")
     }
 
     @Test("best-effort messages do not overtake a slow session's backlog")
