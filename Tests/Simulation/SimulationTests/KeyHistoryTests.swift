@@ -54,6 +54,9 @@ struct KeyHistoryTests {
         let sets = (1...40).map { (UInt32(1), KeyHistory.Action.set($0), $0, UInt64?.none, UInt64?.none) }
         let violation = KeyHistoryTests.violation(sets + [(2, .get, 50, 60, 7), (2, .get, 70, 80, 0)])
         #expect(violation?.hasPrefix("k is not linearizable") == true)
+        let locks = (1...40).map { (UInt32(1), KeyHistory.Action.lock($0), $0, UInt64?.none, UInt64?.none) }
+        #expect(KeyHistoryTests.violation(locks + [(2, .lock(50), 50, 60, 0), (2, .get, 70, 80, 7)]) == nil)
+        #expect(KeyHistoryTests.violation(locks + [(2, .get, 70, 80, 99)])?.hasPrefix("k is not linearizable") == true)
     }
 
     @Test("the history check accepts linearizable histories")

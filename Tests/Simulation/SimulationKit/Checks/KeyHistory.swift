@@ -78,11 +78,19 @@ package struct KeyHistory {
         }
     }
 
+    /// Unanswered increments are interchangeable, and so are unanswered locks whose values nobody has read.
+    private func interchangeableKind(of operation: Operation) -> Action? {
+        guard operation.isUnknown else { return nil }
+        guard case .lock(let value) = operation.action else { return operation.action == .increment ? .increment : nil }
+        return operations.contains { $0.action == .get && $0.result == value } ? nil : .lock(0)
+    }
+
     /// Returns nil if the history is linearizable, and otherwise says why it has not passed.
     package func violation() -> String? {
         let all = operations.filter(matters).sorted { $0.invoked < $1.invoked }
         // Try operations in order of completion. Unanswered ones come last, since they may never have run.
         let likely = all.indices.sorted { all[$0].returned < all[$1].returned }
+        let kinds = all.map(interchangeableKind)
         var done = [Bool](repeating: false, count: all.count)
         var seen: Set<[UInt64]> = []
         var deepest = 0
@@ -106,13 +114,12 @@ package struct KeyHistory {
             // The next operation must have started before any remaining one returned.
             var horizon = Instant.distantFuture
             for index in all.indices where !done[index] { horizon = min(horizon, all[index].returned) }
-            var hasTriedUnknownIncrement = false
+            var tried: [Action] = []
             for index in likely where !done[index] && all[index].invoked <= horizon {
                 let operation = all[index]
-                // These are interchangeable.
-                if operation.isUnknown, operation.action == .increment {
-                    if hasTriedUnknownIncrement { continue }
-                    hasTriedUnknownIncrement = true
+                if let kind = kinds[index] {
+                    if tried.contains(kind) { continue }
+                    tried.append(kind)
                 }
                 guard let next = state.after(operation, by: horizon) else { continue }
                 done[index] = true
