@@ -880,7 +880,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The Redis server of {{ $labels.node }} has lost the history of rooms"
+          summary: "The Redis server of {{ $labels.node }} may have lost stored messages"
           command: "vencejo events --kind redis"
           runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#redislostrooms"
 

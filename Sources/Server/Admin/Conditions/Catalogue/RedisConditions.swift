@@ -27,7 +27,7 @@ enum RedisConditions: ConditionGroup {
         Condition(
             "RedisLostRooms",
             .warning,
-            "The Redis server of {node} has lost the history of rooms",
+            "The Redis server of {node} may have lost stored messages",
             when: .increase("backplane_resets_total", window: 300).above(0),
             for: 0,
             run: "vencejo events --kind redis"
