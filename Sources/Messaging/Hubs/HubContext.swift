@@ -13,6 +13,8 @@ final class HubContext {
     var supportsEdits = false
     /// See `Hub.writeRefusal`.
     var writeRefusal: RequestError?
+    /// Best-effort rooms that are still stored for their subscribers. See `DeliveryClassChanges`.
+    var stillStored: Set<RoomName> = []
     private(set) var gapsAnnounced: UInt64 = 0
     private var lastNumber: UInt64 = 0
 
@@ -31,6 +33,12 @@ final class HubContext {
     func policy(for room: RoomName) -> NamespacePolicy { settings.namespaces.policy(for: room) }
     func stores(_ room: RoomName) -> Bool { settings.namespaces.deliveryClass(of: room).isLogged }
     func partition(of room: RoomName) -> PartitionID { settings.map.partition(of: room) }
+
+    func subscriptionPolicy(for room: RoomName) -> NamespacePolicy {
+        var policy = policy(for: room)
+        if !stillStored.isEmpty, stillStored.contains(room) { policy.deliveryClass = .guaranteed }
+        return policy
+    }
 
     /// Returns the author, or `.unknown` if the rooms' owners cannot store authors yet.
     func supported(_ author: Author) -> Author { tracksAuthorsAndAttempts ? author : .unknown }

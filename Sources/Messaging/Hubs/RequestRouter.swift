@@ -53,13 +53,13 @@ final class RequestRouter {
     func unregister(_ room: HubRoomID) { updateRegistration(of: registry[room], isWanted: false) }
 
     private func updateRegistration(of room: SessionRegistry.Room, isWanted: Bool) {
-        let hub = context.settings.shard
+        let (hub, partition, count) = (context.settings.shard, room.partition, room.reportedCount)
         if let steps = takeover?.updateRegistration(of: room, isWanted: isWanted, hub: hub) {
             for step in steps { perform(step) }
         } else if isWanted {
-            sendToRelay(.register(hub: hub, room.partition, room.name, count: room.reportedCount), of: room.partition)
+            sendToRelay(.register(hub: hub, partition, room.name, count: count, isStored: room.isStored), of: partition)
         } else {
-            sendToRelay(.unregister(hub: hub, room.partition, room.name, count: room.reportedCount), of: room.partition)
+            sendToRelay(.unregister(hub: hub, partition, room.name, count: count), of: partition)
         }
     }
 

@@ -16,8 +16,9 @@ package enum RoomRequest: Sendable {
     case announce(PartitionID, RoomName, body: ArraySlice<UInt8>)
     /// A best-effort message, answered by `.received`.
     case announceCounted(hub: Int, RequestToken, PartitionID, RoomName, body: ArraySlice<UInt8>)
-    /// The hub has its first subscriber in the room. `count` is the number of subscribers.
-    case register(hub: Int, PartitionID, RoomName, count: Int32)
+    /// The hub has its first subscriber in the room. `count` is the number of subscribers. With `isStored`, the hub
+    /// needs the room's stored messages even if its class has become best-effort.
+    case register(hub: Int, PartitionID, RoomName, count: Int32, isStored: Bool = false)
     case unregister(hub: Int, PartitionID, RoomName, count: Int32)
     /// Changes the number of subscribers by `delta`. Answered by `.counted` unless the token is 0.
     case subscriberCount(hub: Int, PartitionID, RoomName, delta: Int32, token: UInt64)

@@ -152,6 +152,8 @@ final class SessionRegistry {
         var isStored: Bool { policy.deliveryClass.isLogged }
         /// The number of subscriptions that are past `.starting`.
         var startedCount: Int { live.count + behind.count }
+        /// Some session has got as far as a position, and expects the messages after it.
+        var hasPositions: Bool { isLive || startedCount > 0 || waiting.contains { $0.options.renewed != nil } }
     }
 
     // MARK: Turns

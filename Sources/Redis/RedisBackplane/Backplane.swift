@@ -168,8 +168,12 @@ package final class Backplane {
         case .announce(_, let room, let body): pubSub.publish(body, to: room)
         case .publish(let hub, let token, _, let command, let deadline, _):
             appender.append(command, hub: hub, token: token, deadline: deadline)
-        case .register(let hub, _, let room, _):
-            if isStored(room) { readers.register(hub: hub, for: room) } else { pubSub.register(hub: hub, for: room) }
+        case .register(let hub, _, let room, _, let isStoredForHub):
+            if isStoredForHub || isStored(room) {
+                readers.register(hub: hub, for: room)
+            } else {
+                pubSub.register(hub: hub, for: room)
+            }
         case .unregister(let hub, _, let room, _):
             // The room may have had another class when it was registered.
             readers.unregister(hub: hub, from: room)
@@ -200,20 +204,17 @@ package final class Backplane {
     func resume(_ attempt: StreamFetcher.Attempt) { fetcher.start(attempt) }
     func takeReferrals() -> [Referral] { context.takeReferrals() }
 
+    func follow(_ namespaces: NamespaceTable) { context.follow(namespaces) }
+
+    /// The hubs that subscribe to each stream.
+    var streamSubscribers: [(room: RoomName, hubs: [Int])] {
+        streams.slots.compactMap { room in room.map { ($0.name, $0.subscribers.all) } }
+    }
+
     /// A hub keeps reading the stream of a room that is no longer stored for a while (see `DeliveryClassChanges`).
-    /// Meanwhile, it needs the room's best-effort messages too.
-    package func follow(_ namespaces: NamespaceTable, channelHolder: (RoomName) -> Backplane) {
-        context.follow(namespaces)
-        for case let room? in streams.slots {
-            let pubSub = channelHolder(room.name).pubSub
-            for hub in room.subscribers.all {
-                if isStored(room.name) {
-                    pubSub.unregister(hub: hub, from: room.name)
-                } else {
-                    pubSub.listen(hub: hub, to: room.name)
-                }
-            }
-        }
+    /// Meanwhile, it needs the room's channel too.
+    func updateChannel(of room: RoomName, forStreamReader hub: Int) {
+        if isStored(room) { pubSub.unregister(hub: hub, from: room) } else { pubSub.listen(hub: hub, to: room) }
     }
 
     func use(localTag: String?) { context.localTag = localTag }

@@ -121,6 +121,28 @@ import Testing
         expectSame(takeOutput(), "subscribers subscribers uninterested registered")
     }
 
+    @Test func `a hub in which a best-effort room is still stored waits for an owner, and hears of a new epoch`() {
+        let relay = RoomRelay(partition: partition, context: context)
+        let room = RoomName("be:a")
+        func answer(epoch: UInt64) -> String {
+            for case .fetch(let request) in context.output.peers.map(\.message) {
+                let head = RoomHead(epoch: epoch, first: 4, next: 4)
+                let reply = FetchReply(partition: partition, token: request.token, room: room, status: .ok, head: head)
+                relay.receive(reply, from: two)
+            }
+            return takeOutput()
+        }
+        relay.register(room, hub: 1, count: 1, needsPosition: true)
+        relay.register(room, hub: 2, count: 1)
+        advance(to: 1501, ticking: relay)
+        expectSame(takeOutput(), "registered")
+        relay.unregister(room, hub: 2, count: 1)
+        relay.note(two, term: 1)
+        expectSame(answer(epoch: 5), "fetch resumed registered")
+        relay.receive(room, 6, [], from: two)
+        expectSame(answer(epoch: 6), "fetch roomReset resumed")
+    }
+
     @Test func `reads are bounded, repeated and given up on time, and later cursors do not delay the first`() {
         let relay = RoomRelay(partition: partition, context: context)
         relay.note(two, term: 1)

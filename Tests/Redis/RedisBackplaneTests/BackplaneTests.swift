@@ -318,38 +318,6 @@ import Testing
         #expect(scene.sent(.reader(0)).last?.hasSuffix("50-4 $") == true)
     }
 
-    @Test("a hub that still reads a room's stream gets its best-effort messages once its class has changed")
-    func classChange() {
-        let scene = Scene()
-        scene.connect()
-        scene.core.receive(.register(hub: 1, partition, RoomName("r"), count: 1))
-        scene.open(epoch: 50, next: 4)
-        _ = scene.hubMessages()
-        scene.core.follow(NamespaceTable([NamespacePolicy(deliveryClass: .bestEffort)])) { _ in scene.core }
-        #expect(scene.hubMessages().isEmpty, "another confirmation would reset the hub's positions")
-        scene.message("chat_system:r", "1")
-        scene.core.receive(.unregister(hub: 1, partition, RoomName("r"), count: 1))
-        scene.message("chat_system:r", "2")
-        #expect(payloads(scene.hubMessages()) == ["1"])
-    }
-
-    @Test("a room that becomes stored keeps its channel until the hub leaves it, unless the hub reads its stream")
-    func becomesStored() {
-        let scene = Scene()
-        scene.connect()
-        scene.core.receive(.register(hub: 1, partition, RoomName("best:a"), count: 1))
-        scene.core.receive(.register(hub: 1, partition, RoomName("r"), count: 1))
-        scene.core.follow(NamespaceTable([NamespacePolicy(deliveryClass: .bestEffort)])) { _ in scene.core }
-        scene.message("chat_system:r", "1")
-        scene.core.follow(NamespaceTable([NamespacePolicy()])) { _ in scene.core }
-        scene.message("chat_system:r", "2")
-        scene.message("chat_system:best:a", "3")
-        scene.core.receive(.unregister(hub: 1, partition, RoomName("best:a"), count: 1))
-        scene.message("chat_system:best:a", "4")
-        #expect(payloads(scene.hubMessages()) == ["1", "3"])
-        #expect(scene.core.counters.unplaced == 2)
-    }
-
     @Test("a recreated stream resets its room")
     func reset() {
         let scene = Scene()

@@ -64,6 +64,43 @@ import Testing
         for node in cluster.nodes { #expect(payloads(node.messages) == (1...130).map(String.init)) }
     }
 
+    @Test("a hub that reads the stream of a best-effort room gets its channel too", arguments: [true, false])
+    func overlap(registersFirst: Bool) {
+        let cluster = ModelCluster(seed: 1)
+        let (node, room) = (cluster.nodes[0], RoomName("r"))
+        func send(_ number: UInt64) {
+            cluster.run(20)
+            node.router.receive(.announce(partition, room, body: body("\(number)")))
+            cluster.run(20)
+            cluster.nodes[1].router.receive(publish("r", number + 1))
+            cluster.run(50)
+        }
+        if registersFirst { node.subscribe("r") }
+        node.router.follow(NamespaceTable([NamespacePolicy(deliveryClass: .bestEffort)]))
+        if !registersFirst { node.router.receive(.register(hub: 0, partition, room, count: 1, isStored: true)) }
+        send(1)
+        node.router.follow(NamespaceTable([NamespacePolicy()]))
+        send(3)
+        #expect(payloads(node.messages) == ["1", "2", "4"])
+        let confirmations = node.messages.count { if case .registered = $0 { true } else { false } }
+        #expect(confirmations == 1, "another one would reset the hub's positions")
+    }
+
+    @Test("a room that becomes stored keeps its channel until the hub leaves it")
+    func becomesStored() {
+        let cluster = ModelCluster(seed: 1)
+        let (node, room) = (cluster.nodes[0], RoomName("best:a"))
+        node.subscribe("best:a")
+        node.router.follow(NamespaceTable([NamespacePolicy()]))
+        for number in 1...2 {
+            cluster.run(20)
+            cluster.nodes[1].router.receive(.announce(partition, room, body: body("\(number)")))
+            cluster.run(20)
+            node.router.receive(.unregister(hub: 1, partition, room, count: 1))
+        }
+        #expect(payloads(node.messages) == ["1"])
+    }
+
     @Test("a best-effort message that a hung master publishes late arrives once")
     func latePublish() {
         let cluster = ModelCluster(seed: 1)

@@ -24,6 +24,8 @@ final class RelayedRooms {
         var hubs = ShardSet()
         /// The hubs that wait for the owner's answer.
         var waiting = ShardSet()
+        /// Like `waiting`, but these hubs need the room's position, and so cannot begin without an owner.
+        var waitingForPosition = ShardSet()
         var state = State.wanted
         /// Whether the room's delivery class stores messages in the log, according to this node's settings.
         var isStored: Bool
@@ -93,15 +95,15 @@ final class RelayedRooms {
     // MARK: Registering rooms
 
     /// Adds a hub and its `count` subscribers to the room. The hub gets `.registered` once the room is live. For a
-    /// best-effort room, it also gets that answer if no owner has been reachable for a while.
-    func register(_ name: RoomName, hub: Int, count: Int32) {
+    /// best-effort room, it also gets that answer if the owner stays unreachable, unless it `needsPosition`.
+    func register(_ name: RoomName, hub: Int, count: Int32, needsPosition: Bool) {
         if rooms[name] == nil {
             rooms[name] = Room(isStored: isStored(name))
             order.append(name)
             hasWanted = true
         }
         rooms[name]?.hubs.insert(hub)
-        rooms[name]?.waiting.insert(hub)
+        if needsPosition { rooms[name]?.waitingForPosition.insert(hub) } else { rooms[name]?.waiting.insert(hub) }
         rooms[name]?.subscribers += count
         guard let room = rooms[name] else { return }
         switch room.state {
@@ -120,6 +122,7 @@ final class RelayedRooms {
         rooms[name]?.subscribers -= count
         rooms[name]?.hubs.remove(hub)
         rooms[name]?.waiting.remove(hub)
+        rooms[name]?.waitingForPosition.remove(hub)
         guard rooms[name]?.hubs.isEmpty == true else { return reportCount(name) }
         if case .registering(let token) = rooms[name]?.state { relay.cancelRegistration(token) }
         rooms[name] = nil
@@ -169,12 +172,16 @@ final class RelayedRooms {
         }
     }
 
-    /// Tells the hubs in `waiting` that the room is registered, and at which epoch and offset it continues.
+    /// Tells the waiting hubs that the room is registered, and at which epoch and offset it continues.
     private func answerWaiting(_ name: RoomName) {
-        guard let room = rooms[name], !room.waiting.isEmpty else { return }
-        rooms[name]?.waiting = ShardSet()
+        guard let room = rooms[name] else { return }
         let head = RoomHead(epoch: room.epoch, first: 0, next: room.next)
-        notify(.registered(name, head: head, live: true, former: room.formerEpochs), hubs: room.waiting)
+        let answer = HubMessage.registered(name, head: head, live: true, former: room.formerEpochs)
+        rooms[name]?.waiting = ShardSet()
+        notify(answer, hubs: room.waiting)
+        guard room.state == .live else { return }
+        rooms[name]?.waitingForPosition = ShardSet()
+        notify(answer, hubs: room.waitingForPosition)
     }
 
     private func notify(_ message: HubMessage, hubs: ShardSet) {
@@ -236,12 +243,13 @@ final class RelayedRooms {
             HubMessage.FormerEpoch(epoch: $0.epoch, end: $0.offset)
         }
         if !room.isStored, room.epoch != 0, room.epoch != reply.head.epoch {
-            // A best-effort room has a new epoch. Its subscribers have no position, so they need no `resetNotice`.
+            // A best-effort room has a new epoch. Only hubs in which it is still stored heed the `resetNotice`.
             //
             // The owner may already store the room's messages, if it has learned of a new delivery class before this
             // node. Registering again from the first offset delivers those messages.
             rooms[name]?.epoch = reply.head.epoch
             rooms[name]?.next = reply.head.first
+            notify(resetNotice(for: room, reply), hubs: room.hubs)
             notify(.resumed(name, epoch: reply.head.epoch, next: reply.head.first), hubs: room.hubs)
             if reply.head.first < reply.head.next { return register(name) }
         } else if room.epoch == 0 || room.epoch != reply.head.epoch {

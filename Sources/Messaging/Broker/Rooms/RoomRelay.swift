@@ -257,7 +257,10 @@ final class RoomRelay: Relay {
 
     // MARK: Rooms
 
-    func register(_ name: RoomName, hub: Int, count: Int32) { rooms.register(name, hub: hub, count: count) }
+    func register(_ name: RoomName, hub: Int, count: Int32, needsPosition: Bool = false) {
+        rooms.register(name, hub: hub, count: count, needsPosition: needsPosition)
+    }
+
     func unregister(_ name: RoomName, hub: Int, count: Int32) { rooms.unregister(name, hub: hub, count: count) }
 
     /// Keeps a registration until it is answered or cancelled. Returns the token with which to send it.

@@ -50,8 +50,8 @@ final class Relays {
         case .announce(let partition, let room, let body): self[rooms: partition]?.announce(room, body)
         case .announceCounted(let hub, let token, let partition, let room, let body):
             self[rooms: partition]?.announceCounted(room, body, hub: hub, token: token)
-        case .register(let hub, let partition, let room, let count):
-            self[rooms: partition]?.register(room, hub: hub, count: count)
+        case .register(let hub, let partition, let room, let count, let isStored):
+            self[rooms: partition]?.register(room, hub: hub, count: count, needsPosition: isStored)
         case .unregister(let hub, let partition, let room, let count):
             self[rooms: partition]?.unregister(room, hub: hub, count: count)
         case .subscriberCount(let hub, let partition, let room, let delta, let token):

@@ -10,7 +10,8 @@ import Rooms
 ///   and knows the last one, so the new subscriptions continue after it. In Redis mode, it has not read the room's
 ///   stream, so it first searches for where these messages begin.
 /// - The room is no longer stored. It keeps its old class until every publish that was already accepted is decided, and
-///   until this node and its lagging sessions have caught up. Best-effort messages are delivered in the meantime, too.
+///   until this node and its lagging sessions have caught up. That also holds through a new epoch. Best-effort messages
+///   are delivered in the meantime, too.
 final class DeliveryClassChanges {
     /// A room whose class no longer matches its namespace.
     private struct Change {
@@ -38,6 +39,8 @@ final class DeliveryClassChanges {
     /// Those that have their reply, and continue in the next turn.
     private var answered: [Change] = []
     private var nextCheck = Instant.zero
+    /// For how long other nodes may use another class than this one.
+    private var overlap = Interval.zero
 
     init(context: HubContext, registry: SessionRegistry, router: RequestRouter, registrations: RoomRegistrations) {
         self.context = context
@@ -54,26 +57,24 @@ final class DeliveryClassChanges {
         context.adopt(namespaces)
         var searches: [RoomName: TimeSearch] = [:]
         for change in pending + reading.values + answered { searches[change.name] = change.search }
-        (pending, reading, answered) = ([], [:], [])
+        (pending, reading, answered, context.stillStored) = ([], [:], [], [])
+        overlap = wall == nil ? context.settings.requestTimeout : DeliveryClassChanges.reloadWindow
         nextCheck = context.now
-        for room in registry.roomSlots where registry[room].subscribers > 0 {
-            let policy = context.policy(for: registry[room].name)
-            if policy.deliveryClass.isLogged == registry[room].isStored {
-                registry[room].policy = policy
-            } else {
-                pending.append(change(of: registry[room], at: wall, continuing: searches[registry[room].name]))
+        for id in registry.roomSlots where registry[id].subscribers > 0 {
+            let (room, isStored) = (registry[id], context.stores(registry[id].name))
+            // A search is finished even if the class has changed back, because messages were stored in between.
+            var change = Change(name: room.name, due: context.now, search: searches[room.name])
+            if change.search == nil, room.isStored == isStored {
+                registry[id].policy = context.policy(for: room.name)
+                continue
             }
+            if !isStored, room.hasPositions { context.stillStored.insert(room.name) }
+            if room.isStored, room.hasPositions { change.due = context.now + overlap }
+            if let wall, !room.isStored, room.epoch == 0, change.search == nil {
+                change.search = TimeSearch(before: wall - min(context.now - room.addedAt, overlap).milliseconds)
+            }
+            pending.append(change)
         }
-    }
-
-    private func change(of room: SessionRegistry.Room, at wall: Timestamp?, continuing search: TimeSearch?) -> Change {
-        let (now, window) = (context.now, DeliveryClassChanges.reloadWindow)
-        let due = !room.isStored || room.startedCount == 0 ? now : wall == nil ? context.requestDeadline : now + window
-        var change = Change(name: room.name, due: due)
-        if let wall, !room.isStored, room.epoch == 0 {
-            change.search = search ?? TimeSearch(before: wall - min(now - room.addedAt, window).milliseconds)
-        }
-        return change
     }
 
     var isDue: Bool { !answered.isEmpty || !pending.isEmpty && context.now >= nextCheck }
@@ -92,11 +93,18 @@ final class DeliveryClassChanges {
     }
 
     private func apply(_ change: Change) {
-        // The room may have lost its subscribers, and got others with the new class.
-        guard let room = registry.room(named: change.name), registry[room].isStored != context.stores(change.name)
-        else { return }
-        if registry[room].isStored { stopStoring(room, change) } else { startStoring(room, change) }
+        // The room may have lost its subscribers, and perhaps got others.
+        guard let room = registry.room(named: change.name) else { return finish(change) }
+        if !registry[room].isStored, context.subscriptionPolicy(for: change.name).deliveryClass.isLogged {
+            startStoring(room, change)
+        } else if registry[room].isStored, !context.stores(change.name) {
+            stopStoring(room, change)
+        } else {
+            finish(change)
+        }
     }
+
+    private func finish(_ change: Change) { context.stillStored.remove(change.name) }
 
     private func startStoring(_ room: HubRoomID, _ change: Change) {
         if let search = change.search {
@@ -104,24 +112,28 @@ final class DeliveryClassChanges {
             registry[room].epoch = end.epoch
             registry[room].next = end.offset + 1
         }
-        registry[room].policy = context.policy(for: change.name)
+        if !context.stores(change.name) { pending.append(Change(name: change.name, due: context.now + overlap)) }
+        registry[room].policy = context.subscriptionPolicy(for: change.name)
         guard registry[room].epoch != 0 else { return registrations.reset(change.name) }
         let end = Position(epoch: registry[room].epoch, offset: registry[room].next - 1)
         registrations.restart(change.name, EpochChange(newAfter: end))
     }
 
-    private func stopStoring(_ room: HubRoomID, _ change: Change) {
-        let lagging = registry[room].behind.filter { registry.lag(of: $0, in: room) > 0 }
-        if registry[room].startedCount > 0 {
+    private func stopStoring(_ id: HubRoomID, _ change: Change) {
+        let room = registry[id]
+        let lagging = room.behind.filter { registry.lag(of: $0, in: id) > 0 }
+        if room.hasPositions {
             // This node may have been cut off, and not have all messages yet.
             guard let head = change.head else { return read(from: 0, limit: 0, for: change) }
-            guard head.epoch == registry[room].epoch, head.next <= registry[room].next else { return retry(change) }
-            guard lagging.isEmpty || context.now >= change.deadline else { return pending.append(change) }
+            guard room.isLive, head.epoch == room.epoch, head.next <= room.next else { return retry(change) }
+            let haveCaughtUp = lagging.isEmpty && room.startedCount == room.subscribers
+            guard haveCaughtUp || context.now >= change.deadline else { return pending.append(change) }
         }
         for slot in lagging {
-            context.emit(.dropped(registry.session(slot), room, count: registry.lag(of: slot, in: room)))
+            context.emit(.dropped(registry.session(slot), id, count: registry.lag(of: slot, in: id)))
         }
-        registry[room].policy = context.policy(for: change.name)
+        finish(change)
+        registry[id].policy = context.policy(for: change.name)
         registrations.reset(change.name)
     }
 

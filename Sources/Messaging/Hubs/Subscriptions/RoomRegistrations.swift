@@ -38,11 +38,9 @@ final class RoomRegistrations {
             guard head.epoch == registry[room].epoch else { return restart(name, at: head) }
             guard head.next > registry[room].next else { return }
         }
-        if registry[room].isStored, head.next == 0 || head.epoch == 0 && router.route == .cluster {
-            // The relay or the backplane treats the room as best-effort. Either its class is about to change here, or
-            // their shard has not learned of a change yet.
-            registry[room].policy = context.policy(for: name)
-            if registry[room].isStored { return registerAgain(room) }
+        if registry[room].isStored, head.next == 0 {
+            // This answers a registration from before the room became stored.
+            return registerAgain(room)
         }
         let hasPositions = registry[room].isStored && registry[room].startedCount > 0
         if hasPositions, !rejoin(room, at: head) { return restart(registry[room].name, at: head) }
@@ -85,7 +83,7 @@ final class RoomRegistrations {
 
     /// Like `reset`, but clients that resubscribe without a position miss none of the new messages.
     func restart(_ name: RoomName, _ change: EpochChange) {
-        guard let room = registry.room(named: name) else { return }
+        guard let room = registry.room(named: name), registry[room].isStored else { return }
         subscribes.expectRenewals(in: room, after: change, liveNext: nextForLiveSessions(in: room))
         reset(name)
     }

@@ -98,7 +98,7 @@ final class SubscribeRequests {
 
     private func addRoom(_ name: RoomName) -> HubRoomID {
         let name = name.compacted()
-        let (policy, partition) = (context.policy(for: name), context.partition(of: name))
+        let (policy, partition) = (context.subscriptionPolicy(for: name), context.partition(of: name))
         return registry.add(.init(name: name, policy: policy, partition: partition, addedAt: context.now))
     }
 
@@ -181,11 +181,7 @@ final class SubscribeRequests {
     /// to receive the messages from `liveNext` on.
     func expectRenewals(in room: HubRoomID, after change: EpochChange, liveNext: UInt64) {
         func expect(_ slot: UInt32, next: UInt64) {
-            let (session, name, rewound) = (registry.session(slot), registry[room].name, change.rewound(to: next))
-            renewals[Renewal(session: session, room: name)] = rewound
-            // In a room that stops being stored, the next subscription reads nothing.
-            let unread = Int(clamping: change.newAfter.offset - rewound.newAfter.offset)
-            if unread > 0, !context.stores(name) { context.emit(.dropped(session, room, count: unread)) }
+            renewals[Renewal(session: registry.session(slot), room: registry[room].name)] = change.rewound(to: next)
         }
         for slot in registry[room].live { expect(slot, next: liveNext) }
         for slot in registry[room].behind {

@@ -39,8 +39,9 @@ struct TakeoverRoute {
 
     /// Registers a room where the route wants it, and nowhere else. `isWanted` is false for one without subscribers.
     mutating func updateRegistration(of room: SessionRegistry.Room, isWanted: Bool, hub: Int) -> [Step] {
-        let register = RoomRequest.register(hub: hub, room.partition, room.name, count: room.reportedCount)
-        let unregister = RoomRequest.unregister(hub: hub, room.partition, room.name, count: room.reportedCount)
+        let count = room.reportedCount
+        let register = RoomRequest.register(hub: hub, room.partition, room.name, count: count, isStored: room.isStored)
+        let unregister = RoomRequest.unregister(hub: hub, room.partition, room.name, count: count)
         var steps: [Step] = []
         if isWanted, route == .cluster || !room.isStored {
             if atRelays.insert(room.name).inserted { steps.append(.toRelay(register, room.partition)) }

@@ -113,17 +113,26 @@ package final class BackplaneRouter {
     // MARK: Hubs
 
     /// The node has reloaded its file.
-    package func follow(_ namespaces: NamespaceTable) { table.follow(namespaces) }
+    package func follow(_ namespaces: NamespaceTable) {
+        table.follow(namespaces)
+        for (room, hubs) in table.servers.flatMap(\.core.streamSubscribers) {
+            for hub in hubs { table.holder(of: room, .channel).core.updateChannel(of: room, forStreamReader: hub) }
+        }
+    }
 
     /// Passes a hub's request to the backplane of its room.
     package func receive(_ request: RoomRequest) {
+        if case .register(let hub, _, let room, _, isStored: true) = request, !table.isStored(room) {
+            table.holder(of: room, .channel).core.updateChannel(of: room, forStreamReader: hub)
+        }
         guard settings.topology != .single else { return table.servers[0].core.receive(request) }
         switch request {
         case .announce(_, let room, let body): publish((room, body), wasReturned: false)
         case .publish(_, _, _, let command, _, _):
             let room = command.withUnsafeBytes { try? PublishCommand(decoding: $0, of: command).room }
             (room.map { table.holder(of: $0, .stream) } ?? table.anyServer).core.receive(request)
-        case .register(_, _, let room, _): table.holder(of: room, table.medium(of: room)).core.receive(request)
+        case .register(_, _, let room, _, let isStored):
+            table.holder(of: room, isStored || table.isStored(room) ? .stream : .channel).core.receive(request)
         case .unregister: for server in table.servers { server.core.receive(request) }
         case .fetch(_, let fetch): table.home(of: fetch.room, .stream).core.receive(request)
         case .saveCursors(_, _, let room, _): table.home(of: room, .stream).core.receive(request)

@@ -80,13 +80,10 @@ final class ServerTable {
 
     func follow(_ namespaces: NamespaceTable) {
         settings.namespaces = namespaces
-        for server in servers { server.core.follow(namespaces) { holder(of: $0, .channel).core } }
+        for server in servers { server.core.follow(namespaces) }
     }
 
-    /// The medium of new subscriptions.
-    func medium(of room: RoomName) -> RoomMedium {
-        settings.namespaces.deliveryClass(of: room).isLogged ? .stream : .channel
-    }
+    func isStored(_ room: RoomName) -> Bool { settings.namespaces.deliveryClass(of: room).isLogged }
 
     /// For commands without a key.
     var anyServer: BackplaneServer { servers.first { $0.isUp && $0.slotCount > 0 } ?? owner(of: 0) }

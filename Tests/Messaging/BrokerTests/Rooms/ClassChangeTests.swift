@@ -44,26 +44,44 @@ import Testing
         scene.expect("look up; resubscribe; unregister")
     }
 
-    @Test("a node that was cut off first gets what was stored meanwhile", arguments: [5, 6] as [UInt64])
-    func cutOff(epoch: UInt64) {
+    @Test("a node that was cut off first gets what was stored meanwhile")
+    func cutOff() {
         let scene = HubScene()
         scene.subscribe()
         scene.hub.follow(bestEffort)
         scene.wait(milliseconds: 10_000)
         scene.answerRead(failure: .noQuorum)
         scene.wait(milliseconds: 100_000)
-        scene.head = RoomHead(epoch: epoch, first: 3, next: epoch == 5 ? 8 : 6)
+        scene.head.next = 8
         scene.answerRead()
         for _ in 1...2 { scene.wait(milliseconds: 100_000) }
         scene.expect("started after 5 []; 3 × look up")
-        if epoch == 5 {
-            scene.deliver(6..<8)
-        } else {
-            scene.hub.receive(.roomReset(scene.room, EpochChange(newAfter: Position(epoch: 6, offset: 7))))
-        }
+        scene.deliver(6..<8)
         scene.answerRead()
         scene.wait(milliseconds: 0)
-        scene.expect((epoch == 5 ? "broadcast 6; broadcast 7" : "dropped 2") + "; resubscribe; unregister")
+        scene.expect("broadcast 6; broadcast 7; resubscribe; unregister")
+    }
+
+    @Test("the room stays stored through a new epoch, until its subscriptions are renewed", arguments: [true, false])
+    func newEpoch(isBeforeReload: Bool) {
+        let scene = HubScene()
+        scene.subscribe()
+        if !isBeforeReload { scene.hub.follow(bestEffort) }
+        scene.hub.receive(.roomReset(scene.room, EpochChange(newAfter: Position(epoch: 6, offset: 5))))
+        scene.hub.subscribe(scene.token, room: scene.room, options: SubscribeOptions(timeout: .endless))
+        if isBeforeReload { scene.hub.follow(bestEffort) }
+        let isAsked = scene.hub.requests.contains { if case .register(_, _, _, _, true) = $1 { true } else { false } }
+        #expect(isAsked && scene.takeOutput().hasSuffix("unregister; register"))
+        scene.head = RoomHead(epoch: 6, first: 3, next: 8)
+        scene.wait(milliseconds: 10_000)
+        scene.hub.receive(.registered(scene.room, head: scene.head, live: true))
+        scene.answerRead()
+        scene.wait(milliseconds: 0)
+        scene.answerRead()
+        scene.wait(milliseconds: 100)
+        scene.expect("look up; read 1000 from 6; started after 5 [6, 7]; resubscribe; unregister")
+        scene.subscribe()
+        scene.expect("started after 0 []")
     }
 
     @Test("a room whose registration has no answer yet changes at once")
@@ -87,17 +105,6 @@ import Testing
         scene.answerRead()
         scene.deliver(0..<1, epoch: 0)
         scene.expect("messages [5]; broadcast 0; messages [0]")
-    }
-
-    @Test("a stored room that the backplane registers as a channel is registered again until both agree")
-    func backplaneFirst() {
-        let scene = HubScene()
-        scene.head = channel
-        scene.subscribe()
-        scene.expect("unregister; register")
-        scene.hub.follow(bestEffort, reloadedAt: 5000)
-        scene.hub.receive(.registered(scene.room, head: channel, live: true))
-        scene.expect("started after 0 []")
     }
 
     // MARK: Stored, in Redis mode
@@ -158,6 +165,19 @@ import Testing
         scene.wait(milliseconds: 0)
         scene.head = RoomHead(epoch: 5, first: 1, next: 22)
         #expect(renew(scene) == "started after 18 [19, 20, 21]")
+    }
+
+    @Test("a node that was cut off delivers what was stored before the class changed back")
+    func changedBack() {
+        let scene = reload(at: 30, after: 11, stream: RoomHead(epoch: 5, first: 1, next: 22))
+        scene.answerRead(failure: .busy)
+        scene.hub.follow(bestEffort, reloadedAt: 32_000)
+        scene.wait(milliseconds: 0)
+        #expect(renew(scene) == "started after 18 [19, 20, 21]")
+        scene.wait(milliseconds: 30_000)
+        scene.answerRead()
+        scene.wait(milliseconds: 0)
+        scene.expect("look up; resubscribe; unregister")
     }
 
     @Test("a consumer that comes during the search waits for it")
