@@ -114,7 +114,7 @@ final class ShardContext {
         assert(now >= self.now, "a shard's monotonic time never goes back")
         self.now = now
         self.wall = wall
-        hub.advance(now: now)
+        hub.advance(now: now, wall: wall)
     }
 
     func newRelayID() -> RelayID { RelayID(of: run, random: random.next()) }

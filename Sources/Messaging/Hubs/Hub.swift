@@ -175,9 +175,9 @@ package final class Hub {
 
     /// Applies the namespaces that the cluster has agreed on, or in Redis mode those of the node's file.
     ///
-    /// - Parameter wall: the current time in Redis mode, where other nodes may reload earlier or later.
-    package func follow(_ namespaces: NamespaceTable, reloadedAt wall: Timestamp? = nil) {
-        classChanges.adopt(namespaces, reloadedAt: wall)
+    /// - Parameter isAgreed: false in Redis mode, where other nodes may reload earlier or later.
+    package func follow(_ namespaces: NamespaceTable, isAgreed: Bool = true) {
+        classChanges.adopt(namespaces, isAgreed: isAgreed)
         if context.settings.overloadDelay > .zero { shedder.follow(namespaces) }
     }
 
@@ -188,7 +188,7 @@ package final class Hub {
 
     // MARK: Time
 
-    package func advance(now: Instant) { context.advance(now: now) }
+    package func advance(now: Instant, wall: Timestamp) { context.advance(now: now, wall: wall) }
 
     /// Starts a new turn. The directives that were taken from `directives` must have been handled: the live list of a
     /// room is read when a `.broadcast` is handled, so a session that must not get that message may only join the list
@@ -272,7 +272,8 @@ package final class Hub {
                 return WorkBudget.units(replying: reply.publications)
             }
         case .fetched(let token, let room, let result): fetched(result, of: room, number: token)
-        case .resumed(let room, let epoch, let next): delivery.resume(room, epoch: epoch, next: next)
+        case .resumed(let room, let epoch, let next):
+            if !classChanges.recover(room, epoch: epoch, upTo: next) { delivery.resume(room, epoch: epoch, next: next) }
         case .roomReset(let room, let change): registrations.restart(room, change)
         case .outage(let lost, let found): stranded.note(lost: lost, found: found)
         case .counted(let token): if !subscribes.startCounted(number: token) { patterns.confirm(token) }

@@ -5,6 +5,7 @@ import Rooms
 final class HubContext {
     private(set) var settings: HubSettings
     private(set) var now: Instant
+    private(set) var wall: Timestamp = 0
     /// See `Hub.directives`.
     var directives: [EdgeDirective] = []
     /// See `Hub.tracksAuthorsAndAttempts`.
@@ -23,7 +24,7 @@ final class HubContext {
         self.now = now
     }
 
-    func advance(now: Instant) { self.now = max(self.now, now) }
+    func advance(now: Instant, wall: Timestamp) { (self.now, self.wall) = (max(self.now, now), wall) }
 
     /// The deadline of a request that starts now.
     var requestDeadline: Instant { now + settings.requestTimeout }

@@ -118,14 +118,14 @@ final class SessionRegistry {
         var policy: NamespacePolicy
         let partition: PartitionID
         /// When the room got its first subscriber.
-        let addedAt: Instant
+        let addedAt: Timestamp
         /// The room's live position is known.
         var isLive = false
         var epoch: UInt64 = 0
         /// Former epochs whose positions are still valid up to their ends.
         var formerEpochs: [HubMessage.FormerEpoch] = []
         /// The live position: the offset of the next message. Rooms that are not stored have one as well, in case that
-        /// changes.
+        /// changes. It is 0 if their sessions began without an owner.
         var next: UInt64 = 0
         fileprivate(set) var subscribers = 0
         /// The number of subscribers last reported to the relay. The registration itself counts the first one.
@@ -142,7 +142,7 @@ final class SessionRegistry {
         /// The turn of the last `.broadcast`.
         fileprivate var broadcastTurn: UInt64 = 0
 
-        init(name: RoomName, policy: NamespacePolicy, partition: PartitionID, addedAt: Instant) {
+        init(name: RoomName, policy: NamespacePolicy, partition: PartitionID, addedAt: Timestamp) {
             self.name = name
             self.policy = policy
             self.partition = partition

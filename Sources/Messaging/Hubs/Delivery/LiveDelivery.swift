@@ -32,6 +32,8 @@ final class LiveDelivery {
     /// - Parameter epoch: 0 for best-effort messages.
     func deliver(_ publications: [Publication], in name: RoomName, epoch: UInt64) {
         guard let room = registry.room(named: name), registry[room].isLive else { return }
+        // Without a position, earlier stored messages may be missing. `DeliveryClassChanges` delivers them in order.
+        guard epoch == 0 || registry[room].next > 0 else { return }
         guard registry[room].isStored, epoch != 0 else {
             registry.noteBroadcast(in: room)
             for publication in publications { context.emit(.broadcast(room, publication)) }

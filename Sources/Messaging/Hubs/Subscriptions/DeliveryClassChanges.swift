@@ -8,7 +8,7 @@ import Rooms
 ///
 /// - The room becomes stored. Other nodes may already have stored messages. In a cluster, this node has delivered them
 ///   and knows the last one, so the new subscriptions continue after it. In Redis mode, it has not read the room's
-///   stream, so it first searches for where these messages begin.
+///   stream, so it first searches for where these messages begin. So does a node that was cut off when they subscribed.
 /// - The room is no longer stored. It keeps its old class until every publish that was already accepted is decided, and
 ///   until this node and its lagging sessions have caught up. That also holds through a new epoch. Best-effort messages
 ///   are delivered in the meantime, too.
@@ -40,25 +40,24 @@ final class DeliveryClassChanges {
     private var answered: [Change] = []
     private var nextCheck = Instant.zero
     /// For how long other nodes may use another class than this one.
-    private var overlap = Interval.zero
+    private var overlap: Interval
 
     init(context: HubContext, registry: SessionRegistry, router: RequestRouter, registrations: RoomRegistrations) {
         self.context = context
         self.registry = registry
         self.router = router
         self.registrations = registrations
+        overlap = context.settings.requestTimeout
     }
 
     /// Applies new namespaces, and schedules a change for each room that becomes stored or stops being stored.
-    ///
-    /// - Parameter wall: see `Hub.follow(_:reloadedAt:)`.
-    func adopt(_ namespaces: NamespaceTable, reloadedAt wall: Timestamp?) {
+    func adopt(_ namespaces: NamespaceTable, isAgreed: Bool) {
         guard namespaces != context.settings.namespaces else { return }
         context.adopt(namespaces)
         var searches: [RoomName: TimeSearch] = [:]
         for change in pending + reading.values + answered { searches[change.name] = change.search }
         (pending, reading, answered, context.stillStored) = ([], [:], [], [])
-        overlap = wall == nil ? context.settings.requestTimeout : DeliveryClassChanges.reloadWindow
+        overlap = isAgreed ? context.settings.requestTimeout : DeliveryClassChanges.reloadWindow
         nextCheck = context.now
         for id in registry.roomSlots where registry[id].subscribers > 0 {
             let (room, isStored) = (registry[id], context.stores(registry[id].name))
@@ -70,11 +69,28 @@ final class DeliveryClassChanges {
             }
             if !isStored, room.hasPositions { context.stillStored.insert(room.name) }
             if room.isStored, room.hasPositions { change.due = context.now + overlap }
-            if let wall, !room.isStored, room.epoch == 0, change.search == nil {
-                change.search = TimeSearch(before: wall - min(context.now - room.addedAt, overlap).milliseconds)
+            if !room.isStored, room.hasPositions, room.epoch == 0, change.search == nil {
+                change.search = TimeSearch(before: room.addedAt)
             }
             pending.append(change)
         }
+    }
+
+    /// The owner of a best-effort room continues at `next`. If the room was stored while this node was cut off, its
+    /// sessions may have missed earlier messages. This then makes it stored for them, and returns true.
+    func recover(_ name: RoomName, epoch: UInt64, upTo next: UInt64) -> Bool {
+        guard let id = registry.room(named: name), registry[id].isLive, !registry[id].isStored else { return false }
+        var change = Change(name: name, due: context.now)
+        if registry[id].next == 0 {
+            let isSearching = context.subscriptionPolicy(for: name).deliveryClass.isLogged
+            guard !isSearching, next > 1 else { return isSearching }
+            change.search = TimeSearch(before: registry[id].addedAt)
+        } else if epoch != registry[id].epoch || next <= registry[id].next {
+            return false
+        }
+        context.stillStored.insert(name)
+        startStoring(id, change)
+        return true
     }
 
     var isDue: Bool { !answered.isEmpty || !pending.isEmpty && context.now >= nextCheck }

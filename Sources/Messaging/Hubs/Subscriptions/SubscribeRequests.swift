@@ -99,7 +99,7 @@ final class SubscribeRequests {
     private func addRoom(_ name: RoomName) -> HubRoomID {
         let name = name.compacted()
         let (policy, partition) = (context.subscriptionPolicy(for: name), context.partition(of: name))
-        return registry.add(.init(name: name, policy: policy, partition: partition, addedAt: context.now))
+        return registry.add(.init(name: name, policy: policy, partition: partition, addedAt: context.wall))
     }
 
     private func makeSubscription(for request: PendingSubscribe) -> SessionRegistry.Subscription {

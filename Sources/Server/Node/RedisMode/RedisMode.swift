@@ -83,7 +83,7 @@ extension NodeService {
                 // The backplane comes first, because the hubs register their rooms again if their class has changed.
                 bridge.follow(namespaces)
                 for runtime in runtimes {
-                    runtime.shard.loop.execute { runtime.hub.follow(namespaces, reloadedAt: WallClock.now()) }
+                    runtime.shard.loop.execute { runtime.hub.follow(namespaces, isAgreed: false) }
                 }
             }
         }

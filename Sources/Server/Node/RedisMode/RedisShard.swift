@@ -53,8 +53,8 @@ final class RedisShard: @unchecked Sendable {
         }
         shard.atEndOfTurn(.step) { [self] in step(ask) }
         shard.startTicking()
-        shard.atEveryTick { [self] now, _ in
-            hub.advance(now: now)
+        shard.atEveryTick { [self] now, wall in
+            hub.advance(now: now, wall: wall)
             hub.tick()
             descriptors.check(gateway)
             shard.setNeeds(.step)
@@ -91,7 +91,7 @@ final class RedisShard: @unchecked Sendable {
 
     private func step(_ ask: ([RoomRequest]) -> Void) {
         let now = MonotonicClock.now()
-        hub.advance(now: now)
+        hub.advance(now: now, wall: WallClock.now())
         if hold.noteTurn(at: now) { beginHold() }
         if !told.isEmpty, hold.suspectsStall(lastRead: revocations?.lastRead ?? now, at: now) { beginHold() }
         hub.defersInputAfter = hold.defersInputAfter

@@ -33,7 +33,7 @@ import Testing
     func lateNodes() {
         let scene = HubScene()
         scene.subscribe()
-        scene.hub.follow(bestEffort, reloadedAt: 5000)
+        scene.hub.follow(bestEffort, isAgreed: false)
         scene.wait(milliseconds: 29_900)
         scene.deliver(0..<1, epoch: 0)
         scene.deliver(6..<7)
@@ -109,16 +109,21 @@ import Testing
 
     // MARK: Stored, in Redis mode
 
-    /// A session has been in a best-effort room for this long, when a reload at `second` makes the room stored.
-    private func reload(at second: UInt64, after seconds: UInt64, stream: RoomHead) -> HubScene {
+    /// A session has been in a best-effort room for 100 s, since `second`.
+    private func joined(at second: UInt64, head: RoomHead) -> HubScene {
         let scene = HubScene { $0.namespaces = bestEffort }
-        scene.wait(milliseconds: 500_000)
-        scene.head = channel
+        scene.wait(milliseconds: second * 1000)
+        scene.head = head
         scene.subscribe()
-        scene.wait(milliseconds: seconds * 1000)
+        scene.wait(milliseconds: 100_000)
         scene.expect("started after 0 []")
+        return scene
+    }
+
+    private func reload(joinedAt second: UInt64, stream: RoomHead) -> HubScene {
+        let scene = joined(at: second, head: channel)
         scene.head = stream
-        scene.hub.follow(stored, reloadedAt: second * 1000)
+        scene.hub.follow(stored, isAgreed: false)
         scene.wait(milliseconds: 0)
         return scene
     }
@@ -137,31 +142,29 @@ import Testing
 
     @Test("a session gets what other nodes have stored since it joined, and nothing older", arguments: 1...23)
     func earlyNodes(joined: UInt64) {
-        let scene = reload(at: 30, after: 30 - joined, stream: RoomHead(epoch: 5, first: 1, next: 22))
+        let scene = reload(joinedAt: joined, stream: RoomHead(epoch: 5, first: 1, next: 22))
         let first = min(joined, 22)
         #expect(renew(scene) == "started after \(first - 1) \(Array(first..<22))")
     }
 
-    @Test("it gets at most the last half minute, and is told of what retention has removed")
-    func bounds() {
-        let long = reload(at: 50, after: 49, stream: RoomHead(epoch: 5, first: 3, next: 22))
-        #expect(renew(long) == "started after 19 [20, 21]")
-        let trimmed = reload(at: 30, after: 29, stream: RoomHead(epoch: 5, first: 3, next: 5))
+    @Test("it is told of what retention has removed")
+    func retention() {
+        let trimmed = reload(joinedAt: 1, stream: RoomHead(epoch: 5, first: 3, next: 5))
         #expect(renew(trimmed) == "started after 2 [3, 4] with trimmed gap 1...2")
-        let empty = reload(at: 30, after: 29, stream: RoomHead(epoch: 5, first: 1, next: 1))
+        let empty = reload(joinedAt: 1, stream: RoomHead(epoch: 5, first: 1, next: 1))
         #expect(renew(empty) == "started after 0 []")
     }
 
     @Test("the search outlasts an outage, another reload and a new epoch")
     func interruptions() {
-        let scene = reload(at: 30, after: 11, stream: RoomHead(epoch: 4, first: 1, next: 3))
+        let scene = reload(joinedAt: 19, stream: RoomHead(epoch: 4, first: 1, next: 3))
         scene.answerRead(failure: .busy)
         scene.wait(milliseconds: 900)
         scene.deliver(0..<1, epoch: 0)
         scene.expect("read 1 from 1; broadcast 0")
         scene.wait(milliseconds: 99_100)
         scene.answerRead()
-        scene.hub.follow(NamespaceTable([NamespacePolicy(retentionCount: 99)]), reloadedAt: 130_000)
+        scene.hub.follow(NamespaceTable([NamespacePolicy(retentionCount: 99)]), isAgreed: false)
         scene.wait(milliseconds: 0)
         scene.head = RoomHead(epoch: 5, first: 1, next: 22)
         #expect(renew(scene) == "started after 18 [19, 20, 21]")
@@ -169,9 +172,9 @@ import Testing
 
     @Test("a node that was cut off delivers what was stored before the class changed back")
     func changedBack() {
-        let scene = reload(at: 30, after: 11, stream: RoomHead(epoch: 5, first: 1, next: 22))
+        let scene = reload(joinedAt: 19, stream: RoomHead(epoch: 5, first: 1, next: 22))
         scene.answerRead(failure: .busy)
-        scene.hub.follow(bestEffort, reloadedAt: 32_000)
+        scene.hub.follow(bestEffort, isAgreed: false)
         scene.wait(milliseconds: 0)
         #expect(renew(scene) == "started after 18 [19, 20, 21]")
         scene.wait(milliseconds: 30_000)
@@ -182,12 +185,57 @@ import Testing
 
     @Test("a consumer that comes during the search waits for it")
     func newConsumer() throws {
-        let scene = reload(at: 30, after: 1, stream: RoomHead(epoch: 5, first: 1, next: 2))
+        let scene = reload(joinedAt: 29, stream: RoomHead(epoch: 5, first: 1, next: 2))
         let token = RequestToken(session: try #require(scene.hub.openSession()), command: 1)
         scene.hub.subscribe(token, room: scene.room, options: SubscribeOptions(ackWindow: 1))
         scene.answerRead()
         scene.wait(milliseconds: 0)
         scene.hub.receive(.registered(scene.room, head: scene.head, live: true))
         scene.expect("read 1 from 1; resubscribe; started after 1 []; unregister; register")
+    }
+
+    // MARK: Stored, while the node was cut off
+
+    /// What a relay without an owner says of a best-effort room.
+    private let unknown = RoomHead(epoch: 0, first: 0, next: 0)
+
+    @Test("a session that joined without an owner gets what was stored since", arguments: ["before", "after", "never"])
+    func joinedCutOff(learnsOfClass: String) {
+        let scene = joined(at: 19, head: unknown)
+        scene.head = RoomHead(epoch: 5, first: 1, next: 22)
+        if learnsOfClass == "before" { scene.hub.follow(stored) }
+        scene.hub.receive(.resumed(scene.room, epoch: 5, next: 21))
+        scene.deliver(21..<22)
+        if learnsOfClass == "after" { scene.hub.follow(stored) }
+        #expect(!scene.takeOutput().contains("broadcast"))
+        scene.wait(milliseconds: 0)
+        #expect(renew(scene) == "started after 18 [19, 20, 21]")
+        guard learnsOfClass == "never" else { return }
+        scene.wait(milliseconds: 10_000)
+        scene.answerRead()
+        scene.wait(milliseconds: 0)
+        scene.expect("look up; resubscribe; unregister")
+    }
+
+    @Test("a session is left alone if nothing stored is missing", arguments: [0, 1] as [UInt64])
+    func nothingMissing(next: UInt64) {
+        let scene = joined(at: 19, head: RoomHead(epoch: 5 * next, first: 0, next: next))
+        scene.hub.receive(.resumed(scene.room, epoch: 5, next: 1))
+        scene.deliver(1..<2)
+        scene.hub.receive(.roomReset(scene.room, EpochChange(newAfter: Position(epoch: 6, offset: 1))))
+        scene.hub.receive(.resumed(scene.room, epoch: 6, next: 9))
+        scene.expect("broadcast 1")
+    }
+
+    @Test("a session is told of stored messages that expired before its node learned of the class")
+    func expiredCutOff() {
+        let scene = joined(at: 0, head: RoomHead(epoch: 5, first: 0, next: 1))
+        scene.head = RoomHead(epoch: 5, first: 3, next: 5)
+        scene.hub.receive(.resumed(scene.room, epoch: 5, next: 3))
+        scene.deliver(3..<5)
+        scene.expect("resubscribe; unregister")
+        scene.subscribe()
+        scene.answerRead()
+        scene.expect("read 1000 from 1; started after 2 [3, 4] with trimmed gap 1...2")
     }
 }

@@ -29,7 +29,7 @@ final class HubScene {
     func wait(milliseconds: UInt64) {
         collect()
         now = now + .milliseconds(milliseconds)
-        hub.advance(now: now)
+        hub.advance(now: now, wall: (now - .zero).milliseconds)
         hub.beginTurn()
         hub.tick()
     }

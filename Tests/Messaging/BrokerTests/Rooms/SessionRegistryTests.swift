@@ -18,7 +18,7 @@ import Testing
             for number in 0..<40 {
                 let name = RoomName("room \(number)")
                 let room = registry.add(
-                    .init(name: name, policy: .init(), partition: PartitionID(rawValue: 0), addedAt: .zero)
+                    .init(name: name, policy: .init(), partition: PartitionID(rawValue: 0), addedAt: 0)
                 )
                 #expect(registry.reserveSubscription(limit: 40))
                 registry.subscribe(slot, .init(room: room, serial: 0, options: SubscribeOptions()))
