@@ -379,9 +379,7 @@ package final class Backplane {
             return [RESPCommand("UNWATCH")]
         }
         let room: StreamRoom? = if case .open = continuation { streams[name] } else { nil }
-        let isWatched = !values[0].isRedirect && !values[0].isTransient
-        let stream = isWatched ? StreamHead(groups: values[1], stream: values[2]) : nil
-        return context.prepared(transaction: renewal.transaction(for: name, stream: stream, room: room))
+        return context.prepared(transaction: renewal.transaction(for: name, replies: values, room: room))
     }
 
     /// Whether the error makes the server unusable: it is not a master, is still loading, or requires a login.
@@ -393,6 +391,7 @@ package final class Backplane {
 
     private func onOpened(_ name: RoomName, _ values: [RESPValue]?) {
         guard let room = streams[name], room.state == .opening else { return }
+        guard !EpochRenewal.isMissing(values) else { return renewal.start(for: name, then: .open) }
         guard let values, values.count >= 3, let stream = StreamHead(groups: values[1], stream: values[2]) else {
             return failOpening(room, replies: values)
         }

@@ -353,7 +353,7 @@ import Testing
         #expect(scene.sent(.publisher).isEmpty, "it waits for the requeued ones")
         scene.core.onReply(.publisher, .error("ERR The ID specified in XADD is equal or smaller than the target"))
         let opening = scene.pooled().flatMap(\.1)
-        #expect(opening.contains("XGROUP CREATE chat_system:stream:r vencejo 5001-0 MKSTREAM"), "\(opening)")
+        #expect(opening.contains("XGROUP CREATE chat_system:stream:r vencejo 5001-0"), "\(opening)")
     }
 
     @Test("an idempotency key is reserved first, a known one is a duplicate, and later appends wait")

@@ -179,6 +179,38 @@ import Testing
         #expect(nodes[0].history(from: 7)?.publications.map(\.offset) == [7, 8, 9])
     }
 
+    @Test("a stream that is created again refuses appends to its old epoch", arguments: [true, false], [true, false])
+    func recreated(byRead: Bool, knowsHistory: Bool) {
+        let server = ModelRedis("h1")
+        server.isSilent = !knowsHistory
+        let (publisher, reader) = (ModelNode("n1"), ModelNode("n2", wall: 5000, retention: 9000))
+        for node in [publisher, reader] { node.connect(server) }
+        publisher.publish("1")
+        #expect(server("DEL chat_system:stream:r") == .integer(1))
+        if byRead { _ = reader.history(from: 1) }
+        reader.subscribe()
+        #expect(server("PTTL chat_system:stream:r").number ?? 0 > 9000)
+        publisher.publish("2")
+        reader.settle()
+        #expect(reader.heard == [.init(epoch: 5000, offset: 1, payload: "2")])
+        #expect(publisher.acknowledged.dropFirst() == reader.heard[...])
+    }
+
+    @Test("two nodes that create a stream at once share one epoch")
+    func createdTwice() {
+        let server = ModelRedis("h1")
+        let (slow, fast) = (ModelNode("n1", wall: 5000), ModelNode("n2"))
+        for node in [slow, fast] { node.connect(server) }
+        slow.holdsTransactions = true
+        slow.subscribe()
+        fast.subscribe()
+        slow.holdsTransactions = false
+        slow.finish()
+        fast.publish("1")
+        slow.settle()
+        #expect(slow.heard == [.init(epoch: 1000, offset: 1, payload: "1")] && fast.resets == 0)
+    }
+
     @Test("messages that survive a failover keep their ids and attempts, and new ones inherit neither")
     func identity() throws {
         let (nodes, replica, old) = failover()

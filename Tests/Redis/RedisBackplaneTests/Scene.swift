@@ -116,7 +116,7 @@ final class Scene {
     }
 
     func open(epoch: UInt64, first: UInt64 = 1, next: UInt64) {
-        for (id, commands) in pooled() where commands.first?.contains("MKSTREAM") == true {
+        for (id, commands) in pooled() where commands.first?.hasPrefix("XGROUP CREATE") == true {
             core.onPoolReply(id, head(epoch: epoch, first: first, next: next))
         }
     }

@@ -2,7 +2,8 @@ import Primitives
 import RESP
 import Rooms
 
-/// Starts a new epoch for a room after the server's history has changed. One node does this on behalf of all.
+/// Starts a new epoch for a room if its stream is missing, or the server's history has changed. One node does this on
+/// behalf of all.
 ///
 /// After a crash or a failover, messages that subscribers have seen may be lost, and the new server would reuse their
 /// stream ids. Each stream therefore records the history in which its epoch started. A node that opens a stream from
@@ -33,6 +34,12 @@ struct EpochRenewal {
         stream.isOverrun || isTruncated(stream, room: room) || !history.id.isEmpty && stream.history != history.id
     }
 
+    /// Returns true if these replies, of which the third is to `XINFO STREAM`, say that the stream can be created.
+    static func isMissing(_ replies: [RESPValue]?) -> Bool {
+        guard let replies, replies.count >= 3, replies[2].errorText == "ERR no such key" else { return false }
+        return !WriteHealth.isLasting(replies[0].errorText ?? "")
+    }
+
     /// Returns true if the stream has lost messages that this node has seen.
     private func isTruncated(_ stream: StreamHead, room: StreamRoom?) -> Bool {
         guard let room, room.epoch == stream.head.epoch else { return false }
@@ -54,11 +61,15 @@ struct EpochRenewal {
         context.startTransaction(commands, for: .renewal(name, continuation))
     }
 
-    /// Returns the `MULTI` … `EXEC` block, given the state that `start` has read. It ends by reading the new state.
-    func transaction(for name: RoomName, stream: StreamHead?, room: StreamRoom?) -> [RESPCommand] {
+    /// Returns the `MULTI` … `EXEC` block, given the replies to `start`. It ends by reading the new state.
+    func transaction(for name: RoomName, replies: [RESPValue], room: StreamRoom?) -> [RESPCommand] {
         let key = RESPArgument(context.names.stream(of: name))
+        let isWatched = !replies[0].isRedirect && !replies[0].isTransient
+        let stream = StreamHead(groups: replies[1], stream: replies[2])
         var commands = [RESPCommand("MULTI")]
-        if let stream, isNeeded(for: stream, room: room) {
+        if isWatched, Self.isMissing(replies) {
+            commands += creation(of: name, key: key, after: room?.epoch ?? 0)
+        } else if isWatched, let stream, isNeeded(for: stream, room: room) {
             // The key only has to abort concurrent transactions, so it can expire.
             let watched = RESPArgument(context.names.renewal(of: name))
             commands.append(
@@ -71,6 +82,30 @@ struct EpochRenewal {
         return commands + [
             RESPCommand("XINFO", "GROUPS", key), RESPCommand("XINFO", "STREAM", key), RESPCommand("EXEC"),
         ]
+    }
+
+    /// Other nodes may still have the room open in the epoch of a stream that has expired or was deleted. The new
+    /// stream must refuse their appends from the start, because no subscriber would read them.
+    private func creation(of name: RoomName, key: RESPArgument, after former: UInt64) -> [RESPCommand] {
+        let epoch = StreamLineage.Epoch(max(context.wall, former &+ 1), start: 0)
+        let id = RESPArgument(epoch.groupID.description)
+        var commands = [
+            RESPCommand("XGROUP", "CREATE", key, RESPArgument(StreamPosition.epochGroup), id, "MKSTREAM"),
+            RESPCommand(
+                "XSETID",
+                key,
+                RESPArgument(StreamPosition.id(Position(epoch: epoch.number, offset: 0)).description)
+            ),
+        ]
+        if !history.id.isEmpty {
+            commands.append(
+                RESPCommand("XGROUP", "CREATE", key, RESPArgument(StreamPosition.historyGroups + history.id), id)
+            )
+        }
+        if context.policy(for: name).retentionMilliseconds > 0 {
+            commands.append(context.lifetime(of: name).touch(hasCursors: false))
+        }
+        return commands
     }
 
     private func updates(for stream: StreamHead, room: StreamRoom?, key: RESPArgument) -> [RESPCommand] {

@@ -67,15 +67,12 @@ struct StreamFetcher {
     func onReply(to attempt: Attempt, lineage: StreamLineage?, _ values: [RESPValue]?) {
         let fetch = attempt.fetch
         guard !context.followRedirect(in: values, for: fetch.room) else { return refer(attempt) }
+        guard !EpochRenewal.isMissing(values) else { return renew(before: attempt) }
         guard let values, values.count >= 3, let stream = StreamHead(groups: values[1], stream: values[2]) else {
-            let error = values?.compactMap(\.errorText).first(where: WriteHealth.isLasting)
-            return fail(attempt, with: error.map(RequestError.refusedByRedis) ?? .busy)
+            return fail(attempt, replies: values)
         }
         guard !values.contains(where: \.isTransient) else { return fail(attempt, with: .busy) }
-        if renewal.isNeeded(for: stream, room: nil) {
-            guard let next = attempt.next else { return fail(attempt, with: .busy) }
-            return renewal.start(for: fetch.room, then: .fetch(next))
-        }
+        guard !renewal.isNeeded(for: stream, room: nil) else { return renew(before: attempt) }
         if let room = rooms[fetch.room], room.isBeingRead, room.epoch != stream.head.epoch { rooms.reopen(room) }
         var head = stream.head
         if let purge = context.lifetime(of: fetch.room).purge(stream, at: context.wall) {
@@ -111,17 +108,27 @@ struct StreamFetcher {
         context.notify(attempt.hub, .fetched(token: fetch.token, fetch.room, .success(reply)))
     }
 
+    private func renew(before attempt: Attempt) {
+        guard let next = attempt.next else { return fail(attempt, with: .busy) }
+        renewal.start(for: attempt.room, then: .fetch(next))
+    }
+
     /// Resumes a fetch after a renewal. The reply to its EXEC is null if another node was faster.
     func onRenewed(_ attempt: Attempt, _ values: [RESPValue]?) {
         guard !context.followRedirect(in: values, for: attempt.room) else { return refer(attempt) }
         let result = values?.last
-        guard result == .null || result?.elements != nil else { return fail(attempt, with: .busy) }
+        guard result == .null || result?.elements != nil else { return fail(attempt, replies: values) }
         send(attempt, lineage: nil)
     }
 
     private func refer(_ attempt: Attempt) {
         guard context.now < attempt.deadline else { return fail(attempt, with: .redisUnavailable) }
         context.refer(.fetch(Attempt(hub: attempt.hub, fetch: attempt.fetch, number: 1, deadline: attempt.deadline)))
+    }
+
+    private func fail(_ attempt: Attempt, replies: [RESPValue]?) {
+        let error = replies?.compactMap(\.errorText).first(where: WriteHealth.isLasting)
+        fail(attempt, with: error.map(RequestError.refusedByRedis) ?? .busy)
     }
 
     private func fail(_ attempt: Attempt, with error: RequestError) {

@@ -26,8 +26,8 @@ struct StreamLifetime {
         retention == 0 ? Self.century : max(retention, hasCursors ? PartitionState.cursorIdle : 0) + renewalInterval
     }
 
-    /// Gives a new stream a TTL, so that it expires even if it is never written to, and corrects one that was set under
-    /// a much longer retention, or before the limit was removed.
+    /// Gives a TTL to a stream that has none, and corrects one that was set under a much longer retention, or before
+    /// the limit was removed.
     var opening: [RESPCommand] {
         guard retention > 0 else { return [renewal(hasCursors: false)] }
         return [

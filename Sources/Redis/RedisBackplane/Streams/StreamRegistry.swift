@@ -114,12 +114,13 @@ final class StreamRegistry {
         return error
     }
 
-    /// Returns the commands that create the stream if it does not exist, and read its epoch, bounds and cursors.
+    /// Returns the commands that read a stream's epoch, bounds and cursors. A stream that another program has created
+    /// gets an epoch first. One that does not exist is left to `EpochRenewal`.
     func openCommands(key: [UInt8], after epoch: UInt64) -> [RESPCommand] {
         let created = StreamID(max(context.wall, epoch &+ 1), 0)
         let name = RESPArgument(key)
         return [
-            RESPCommand("XGROUP", "CREATE", name, "vencejo", RESPArgument(created.description), "MKSTREAM"),
+            RESPCommand("XGROUP", "CREATE", name, "vencejo", RESPArgument(created.description)),
             RESPCommand("XINFO", "GROUPS", name), RESPCommand("XINFO", "STREAM", name),
         ]
     }
