@@ -22,6 +22,8 @@ final class DeliveryClassChanges {
         var search: TimeSearch?
         /// The room as its owner had it when the change was due.
         var head: RoomHead?
+        /// The room has become stored. Until its clients have resubscribed, it may have no subscriptions.
+        var awaitsRenewals = false
     }
 
     /// How long lagging sessions may delay a change.
@@ -56,10 +58,13 @@ final class DeliveryClassChanges {
         context.adopt(namespaces)
         var searches: [RoomName: TimeSearch] = [:]
         for change in pending + reading.values + answered { searches[change.name] = change.search }
+        let renewing = pending.filter(\.awaitsRenewals).map(\.name)
         (pending, reading, answered, context.stillStored) = ([], [:], [], [])
         overlap = isAgreed ? context.settings.requestTimeout : DeliveryClassChanges.reloadWindow
         nextCheck = context.now
+        for name in renewing { awaitRenewals(in: name) }
         for id in registry.roomSlots where registry[id].subscribers > 0 {
+            guard !context.stillStored.contains(registry[id].name) else { continue }
             let (room, isStored) = (registry[id], context.stores(registry[id].name))
             // A search is finished even if the class has changed back, because messages were stored in between.
             var change = Change(name: room.name, due: context.now, search: searches[room.name])
@@ -128,11 +133,17 @@ final class DeliveryClassChanges {
             registry[room].epoch = end.epoch
             registry[room].next = end.offset + 1
         }
-        if !context.stores(change.name) { pending.append(Change(name: change.name, due: context.now + overlap)) }
+        awaitRenewals(in: change.name)
         registry[room].policy = context.subscriptionPolicy(for: change.name)
         guard registry[room].epoch != 0 else { return registrations.reset(change.name) }
         let end = Position(epoch: registry[room].epoch, offset: registry[room].next - 1)
         registrations.restart(change.name, EpochChange(newAfter: end))
+    }
+
+    /// Keeps the room stored for a while, even if its class changes back.
+    private func awaitRenewals(in name: RoomName) {
+        if !context.stores(name) { context.stillStored.insert(name) }
+        pending.append(Change(name: name, due: context.now + overlap, awaitsRenewals: true))
     }
 
     private func stopStoring(_ id: HubRoomID, _ change: Change) {

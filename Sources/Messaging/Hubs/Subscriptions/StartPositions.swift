@@ -108,7 +108,7 @@ final class StartPositions {
         if let cursor {
             // A cursor is stored with the messages, so all messages up to it have survived. Later ones may be lost.
             start = Start(offset: cursor, wasRecovering: true, hasCursor: !ofFormerEpoch)
-            if ofFormerEpoch { start.gap = Gap(from: 0, to: 0, reason: .epoch) }
+            if ofFormerEpoch { start.gap = .unknown }
         } else if request.options.latestOnly {
             let known = request.options.recover.flatMap { $0.epoch == epoch ? $0.boundedOffset : nil } ?? 0
             start = known >= max(head, 1) ? Start(offset: known, wasRecovering: true) : .latest(head)
@@ -125,11 +125,13 @@ final class StartPositions {
             }
         } else if request.options.fromBeginning {
             start = Start(offset: 0, wasRecovering: false)
-        } else if let last = request.options.renewed {
+        } else if let change = request.options.renewed {
+            let last = change.newAfter
             let isSameHistory = last.epoch == epoch || formerEpochs.contains { $0.epoch == last.epoch }
             // If the history has restarted again, the messages of its new epoch are newer than the client's last one.
             let offset = isSameHistory ? last.offset : formerEpochs.last?.end ?? 0
             start = Start(offset: min(offset, head), wasRecovering: false, formerPosition: isSameHistory ? nil : last)
+            if !change.sharesHistory { start.gap = .unknown }
         } else {
             start = Start(offset: head, wasRecovering: false)
         }
@@ -151,9 +153,12 @@ final class StartPositions {
             start.needsQuorum = true
             return send(.readMessages(start), for: request, row: row)
         }
-        if let last = start.formerPosition.take(), !reply.lineage.isEmpty {
-            start.offset = min(last.offset, reply.lineage.end(of: last.epoch))
-            return send(.readMessages(start), for: request, row: row)
+        if let last = start.formerPosition.take() {
+            guard reply.lineage.isEmpty else {
+                start.offset = min(last.offset, reply.lineage.end(of: last.epoch))
+                return send(.readMessages(start), for: request, row: row)
+            }
+            start.gap = .unknown
         }
         start.skip(toFirstRetained: reply.head.first, fromBeginning: request.options.fromBeginning)
         start.publications = reply.publications
@@ -205,7 +210,8 @@ final class StartPositions {
             epoch: registry[room].epoch,
             offset: start.offset,
             publications: publications,
-            wasRecovering: start.wasRecovering,
+            // Stock SDKs ignore a gap notice, but report a failed recovery.
+            wasRecovering: start.wasRecovering || start.gap != nil,
             recovered: start.wantsLatest ? !publications.isEmpty : start.wasRecovering && start.gap == nil,
             gap: start.gap
         )
@@ -311,4 +317,9 @@ final class StartPositions {
             inFlight[number] = nil
         }
     }
+}
+
+extension Gap {
+    /// Messages of a former epoch may be missing.
+    fileprivate static let unknown = Gap(from: 0, to: 0, reason: .epoch)
 }

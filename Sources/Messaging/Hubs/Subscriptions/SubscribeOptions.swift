@@ -32,8 +32,8 @@ package struct SubscribeOptions: Sendable {
     /// The session gets an empty `.publications` whenever the room's `StreamStatus` may have changed. A hub has one
     /// such subscription per room, which must end with `unsubscribe`.
     package var watchesStream = false
-    /// The last message of the session's former subscription, if the server has asked the client to renew it.
-    var renewed: Position?
+    /// Where the session's former subscription continues, if the server has asked the client to renew it.
+    var renewed: EpochChange?
     /// The deadline that follows from `timeout`.
     var deadline = Instant.distantFuture
 

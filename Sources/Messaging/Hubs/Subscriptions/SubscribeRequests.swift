@@ -68,7 +68,7 @@ final class SubscribeRequests {
         guard registry.reserveSubscription(limit: context.settings.maxSubscriptions) else { return fail(.busy) }
         let known = registry.room(named: name)
         var request = PendingSubscribe(token: token, room: known ?? addRoom(name), options: options)
-        if let last = takeRenewal(of: session, in: name) { request.options.renewed = last.newAfter }
+        request.options.renewed = takeRenewal(of: session, in: name)
         registry.subscribe(session.slot, makeSubscription(for: request))
         if known == nil {
             router.register(request.room)

@@ -236,6 +236,28 @@ import Testing
         scene.expect("resubscribe; unregister")
         scene.subscribe()
         scene.answerRead()
+        guard case .subscribed(_, _, .success(let result))? = scene.hub.directives.last else {
+            return #expect(Bool(false))
+        }
+        #expect(result.wasRecovering, "stock SDKs only show that")
         scene.expect("read 1000 from 1; started after 2 [3, 4] with trimmed gap 1...2")
+    }
+
+    @Test("a client that is still resubscribing when the class changes back gets the stored messages")
+    func changedBackDuringRenewal() {
+        let scene = joined(at: 0, head: RoomHead(epoch: 5, first: 0, next: 3))
+        scene.head = RoomHead(epoch: 5, first: 1, next: 5)
+        for namespaces in [stored, bestEffort] {
+            scene.hub.follow(namespaces)
+            scene.wait(milliseconds: 200)
+        }
+        scene.expect("resubscribe; unregister")
+        scene.subscribe()
+        scene.answerRead()
+        scene.expect("read 1000 from 3; started after 2 [3, 4]")
+        scene.wait(milliseconds: 10_000)
+        scene.answerRead()
+        scene.wait(milliseconds: 0)
+        scene.expect("look up; resubscribe; unregister")
     }
 }

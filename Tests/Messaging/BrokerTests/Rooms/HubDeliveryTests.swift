@@ -194,7 +194,8 @@ import Testing
             scene.subscribe()
             scene.answerReads()
             let first = !sharesHistory ? 7 : isQueued ? 5 : 6
-            scene.expect("read 1000 from \(first); started after \(first - 1) \(Array(first...7))")
+            let gap = sharesHistory ? "" : " with epoch gap 0...0"
+            scene.expect("read 1000 from \(first); started after \(first - 1) \(Array(first...7))\(gap)")
         }
     }
 
@@ -220,7 +221,8 @@ import Testing
         if sharesHistory { scene.lineage.close(at: Position(epoch: 6, offset: 6)) }
         scene.subscribe()
         scene.answerReads()
-        let rest = sharesHistory ? "read 1000 from 6; started after 5 [6, 7]" : "started after 0 \(Array(1...7))"
+        let anew = "started after 0 \(Array(1...7)) with epoch gap 0...0"
+        let rest = sharesHistory ? "read 1000 from 6; started after 5 [6, 7]" : anew
         scene.expect("read 1000 from 1; \(rest)")
     }
 
