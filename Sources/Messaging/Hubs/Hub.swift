@@ -210,7 +210,7 @@ package final class Hub {
         budget.renewForTick()
         budget.resume()
         counts.flush()
-        subscribes.expireRenewals()
+        context.renewals.expire(at: context.now)
         patterns.finishOverdue()
         starts.retryUnstoredCursors()
         router.expireHeldRequests()
@@ -363,7 +363,7 @@ package final class Hub {
 
     /// The connection was told to resubscribe, and has discarded the room's queued messages from `nextOffset` on.
     package func rewindRenewal(_ session: SessionID, _ room: RoomName, nextOffset: UInt64) {
-        subscribes.rewindRenewal(of: session, in: room, to: nextOffset)
+        context.renewals.rewind(session, in: room, to: nextOffset)
     }
 
     /// The connection's queue has space again.

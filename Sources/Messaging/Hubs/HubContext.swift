@@ -16,6 +16,7 @@ final class HubContext {
     var writeRefusal: RequestError?
     /// Best-effort rooms that are still stored for their subscribers. See `DeliveryClassChanges`.
     var stillStored: Set<RoomName> = []
+    var renewals = Renewals()
     private(set) var gapsAnnounced: UInt64 = 0
     private var lastNumber: UInt64 = 0
 

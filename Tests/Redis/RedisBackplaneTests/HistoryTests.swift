@@ -196,6 +196,17 @@ import Testing
         #expect(publisher.acknowledged.dropFirst() == reader.heard[...])
     }
 
+    @Test("subscribers of an empty room continue in its next epoch as if they had missed nothing")
+    func emptyRoom() {
+        let (master, node) = (ModelRedis("h1"), ModelNode("n1"))
+        node.connect(master)
+        node.subscribe()
+        let replica = master.replica("another process")
+        replica.promote("h2")
+        node.connect(replica)
+        #expect(node.change == EpochChange(newAfter: Position(epoch: 1001, offset: 0), sharesHistory: true))
+    }
+
     @Test("two nodes that create a stream at once share one epoch")
     func createdTwice() {
         let server = ModelRedis("h1")

@@ -301,6 +301,7 @@ extension Partition {
         #expect([1, 3, 9].map(lineage.end(of:)) == [3, 7, 7])
         let readers = [(1, 5), (2, 3), (9, 0), (9, 5)].map { Position(epoch: $0, offset: $1) }
         #expect(readers.map(lineage.leads(from:)) == [true, true, true, false])
+        #expect(!readers.contains(where: EpochLineage().leads(from:)))
         lineage.close(at: Position(epoch: 4, offset: 9), retainingFrom: 7)
         var publications = [3, 7, 8, 10].map { Publication(offset: $0, timestamp: 0, body: []) }
         lineage.mark(&publications)

@@ -39,9 +39,12 @@ final class Departures {
         if wasLast { router.unregister(room) } else { counts.markChanged(room) }
     }
 
-    /// Removes a subscription that has not started, and replies with the error.
+    /// Removes a subscription that has not started, and replies with the error. A renewal can be retried.
     func refuse(_ request: PendingSubscribe, with error: RequestError) {
         let name = registry[request.room].name
+        if let change = request.options.renewed {
+            context.renewals.expect(request.session, in: name, after: change, now: context.now)
+        }
         remove(request.session.slot, from: request.room)
         context.emit(.subscribed(request.token, name, .failure(error)))
     }

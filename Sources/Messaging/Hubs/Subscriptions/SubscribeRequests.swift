@@ -14,12 +14,6 @@ struct PendingSubscribe {
 /// room's live position, for the owner to count it, or for the next turn. In a stored room, `StartPositions` then takes
 /// over.
 final class SubscribeRequests {
-    /// A subscription that the server has cancelled, and that its client is about to renew.
-    private struct Renewal: Hashable {
-        var session: SessionID
-        var room: RoomName
-    }
-
     private let context: HubContext
     private let registry: SessionRegistry
     private let router: RequestRouter
@@ -27,11 +21,6 @@ final class SubscribeRequests {
     private let starts: StartPositions
     private let departures: Departures
     private let stranded: StrandedSessions
-    /// How long clients have to resubscribe.
-    private static let renewalTime = Interval.seconds(60)
-    /// Where subscriptions continue when clients renew them, after their room has become stored or begun a new epoch.
-    private var renewals: [Renewal: EpochChange] = [:]
-    private var renewalDeadline = Instant.zero
 
     init(
         context: HubContext,
@@ -68,7 +57,7 @@ final class SubscribeRequests {
         guard registry.reserveSubscription(limit: context.settings.maxSubscriptions) else { return fail(.busy) }
         let known = registry.room(named: name)
         var request = PendingSubscribe(token: token, room: known ?? addRoom(name), options: options)
-        request.options.renewed = takeRenewal(of: session, in: name)
+        request.options.renewed = context.renewals.take(session, in: name)
         registry.subscribe(session.slot, makeSubscription(for: request))
         if known == nil {
             router.register(request.room)
@@ -142,7 +131,7 @@ final class SubscribeRequests {
         if context.stores(registry[room].name) { return registry.wait(request) }
         guard request.options.ackWindow == nil else { return departures.refuse(request, with: .notStored) }
         registry.makeLive(request.session.slot, row)
-        let wasRecovering = request.options.recover != nil
+        let wasRecovering = request.options.recover != nil || request.options.renewed != nil
         let result = SubscribeResult(room: room, isStored: false, epoch: 0, offset: 0, wasRecovering: wasRecovering)
         context.emit(.subscribed(request.token, registry[room].name, .success(result)))
     }
@@ -181,25 +170,12 @@ final class SubscribeRequests {
     /// to receive the messages from `liveNext` on.
     func expectRenewals(in room: HubRoomID, after change: EpochChange, liveNext: UInt64) {
         func expect(_ slot: UInt32, next: UInt64) {
-            renewals[Renewal(session: registry.session(slot), room: registry[room].name)] = change.rewound(to: next)
+            let (session, name) = (registry.session(slot), registry[room].name)
+            context.renewals.expect(session, in: name, after: change.rewound(to: next), now: context.now)
         }
         for slot in registry[room].live { expect(slot, next: liveNext) }
         for slot in registry[room].behind {
             if let row = registry.row(slot, room) { expect(slot, next: registry[slot, row].next) }
         }
-        renewalDeadline = context.now + SubscribeRequests.renewalTime
-    }
-
-    func rewindRenewal(of session: SessionID, in room: RoomName, to next: UInt64) {
-        let renewal = Renewal(session: session, room: room.compacted())
-        renewals[renewal] = renewals[renewal]?.rewound(to: next)
-    }
-
-    func expireRenewals() {
-        if !renewals.isEmpty, renewalDeadline <= context.now { renewals.removeAll() }
-    }
-
-    private func takeRenewal(of session: SessionID, in room: RoomName) -> EpochChange? {
-        renewals.isEmpty ? nil : renewals.removeValue(forKey: Renewal(session: session, room: room.compacted()))
     }
 }

@@ -25,11 +25,11 @@ package struct StreamLineage: Equatable, Sendable {
     /// Never empty. The last one is the current epoch.
     package let epochs: [Epoch]
 
-    /// `former` may contain epochs of an earlier numbering, which are ignored.
+    /// Epochs in `former` that cannot precede the current one are ignored.
     package init(_ current: Epoch, former: [Epoch] = []) {
         var epochs = [current]
         for epoch in former.sorted(by: { $0.number > $1.number })
-        where epochs[0].start > 0 && epoch.number < epochs[0].number && epoch.start <= epochs[0].start {
+        where epoch.number < epochs[0].number && epoch.start <= epochs[0].start {
             epochs.insert(epoch, at: 0)
         }
         self.epochs = epochs

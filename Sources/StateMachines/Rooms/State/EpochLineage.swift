@@ -26,9 +26,9 @@ package struct EpochLineage: Equatable, Sendable {
     package func end(of epoch: UInt64) -> UInt64 { (ends.first { $0.epoch == epoch } ?? ends.last)?.offset ?? 0 }
 
     /// Whether a reader that has got as far as `last` was reading this history. An epoch without messages is not
-    /// recorded, but its readers are at the end of the one before.
+    /// recorded, but its readers are at the end of the one before. Without any record, the room may have been deleted.
     package func leads(from last: Position) -> Bool {
-        last.offset == 0 || ends.contains { $0.epoch == last.epoch || $0.offset == last.offset }
+        ends.contains { $0.epoch == last.epoch || $0.offset == last.offset || last.offset == 0 }
     }
 
     /// Marks the messages that were published in a former epoch.

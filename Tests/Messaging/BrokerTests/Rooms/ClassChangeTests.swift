@@ -243,6 +243,26 @@ import Testing
         scene.expect("read 1000 from 1; started after 2 [3, 4] with trimmed gap 1...2")
     }
 
+    @Test("a renewal that fails can be retried, or reports that it is too late", arguments: [true, false])
+    func retriedRenewal(isStillStored: Bool) {
+        let scene = joined(at: 0, head: RoomHead(epoch: 5, first: 0, next: 3))
+        scene.head = RoomHead(epoch: 5, first: 1, next: 5)
+        scene.hub.follow(stored)
+        scene.wait(milliseconds: 0)
+        scene.hub.subscribe(scene.token, room: scene.room, options: SubscribeOptions())
+        scene.wait(milliseconds: 50_000)
+        scene.expect("resubscribe; unregister; register; noQuorum; unregister")
+        if !isStillStored { scene.hub.follow(bestEffort) }
+        scene.wait(milliseconds: 50_000)
+        scene.subscribe()
+        if isStillStored { scene.answerRead() }
+        guard case .subscribed(_, _, .success(let result))? = scene.hub.directives.last else {
+            return #expect(Bool(false))
+        }
+        #expect(result.publications.map(\.offset) == (isStillStored ? [3, 4] : []))
+        #expect(result.wasRecovering == !isStillStored)
+    }
+
     @Test("a client that is still resubscribing when the class changes back gets the stored messages")
     func changedBackDuringRenewal() {
         let scene = joined(at: 0, head: RoomHead(epoch: 5, first: 0, next: 3))
