@@ -343,6 +343,7 @@ package final class Hub {
     @discardableResult
     package func unsubscribe(_ session: SessionID, room name: RoomName) -> Bool {
         delivery.unwatchStream(of: name, for: session)
+        context.renewals.remove(session, in: name)
         guard let room = registry.subscription(of: session, to: name)?.room else { return false }
         departures.remove(session.slot, from: room)
         return true

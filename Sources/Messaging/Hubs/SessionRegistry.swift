@@ -153,7 +153,7 @@ final class SessionRegistry {
         /// The number of subscriptions that are past `.starting`.
         var startedCount: Int { live.count + behind.count }
         /// Some session has got as far as a position, and expects the messages after it.
-        var hasPositions: Bool { isLive || startedCount > 0 || waiting.contains { $0.options.renewed != nil } }
+        var hasPositions: Bool { isLive || startedCount > 0 || waiting.contains(where: \.hasPosition) }
     }
 
     // MARK: Turns

@@ -39,7 +39,7 @@ final class Departures {
         if wasLast { router.unregister(room) } else { counts.markChanged(room) }
     }
 
-    /// Removes a subscription that has not started, and replies with the error. A renewal can be retried.
+    /// Removes a subscription that has not started, and replies with the error. A renewal gets time for a retry.
     func refuse(_ request: PendingSubscribe, with error: RequestError) {
         let name = registry[request.room].name
         if let change = request.options.renewed {

@@ -200,6 +200,7 @@ final class StartPositions {
             next = start.offset + 2
         }
         assert(start.acknowledged <= start.offset, "nothing after the start is acknowledged")
+        context.renewals.remove(request.session, in: registry[room].name)
         registry[slot, row].next = next
         if let head = start.foldedHead { registry[slot, row].folding = Folding(next: next, head: head) }
         registry[slot, row].settled = start.offset

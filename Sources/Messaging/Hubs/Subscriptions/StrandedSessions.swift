@@ -58,7 +58,10 @@ final class StrandedSessions {
                 registry[slot, row].serial &- outageSerial > serialsSince && isUnserved(registry[slot, row].room)
             }
             guard isStranded else { continue }
-            context.emit(.stranded(registry.session(slot), acceptsLoss: context.settings.movesAllWhenCutOff))
+            let (session, acceptsLoss) = (registry.session(slot), context.settings.movesAllWhenCutOff)
+            // Only this node knows where a renewal continues.
+            guard acceptsLoss || !context.renewals.isExpected(from: session) else { continue }
+            context.emit(.stranded(session, acceptsLoss: acceptsLoss))
         }
     }
 }

@@ -8,6 +8,7 @@ struct PendingSubscribe {
     var options: SubscribeOptions
 
     var session: SessionID { token.session }
+    var hasPosition: Bool { options.renewed != nil || options.recover != nil }
 }
 
 /// Checks subscribe requests against the limits, and holds each one until it can start. It may have to wait for the
@@ -55,9 +56,11 @@ final class SubscribeRequests {
         guard options.isCounted || isWithinLimit else { return fail(.tooManySubscriptions) }
         // Reaching the node's limit is not this client's fault, and the condition is temporary.
         guard registry.reserveSubscription(limit: context.settings.maxSubscriptions) else { return fail(.busy) }
+        // A client with a position of its own needs no other, and may move to another node.
+        if options.recover != nil { context.renewals.remove(session, in: name) }
         let known = registry.room(named: name)
         var request = PendingSubscribe(token: token, room: known ?? addRoom(name), options: options)
-        request.options.renewed = context.renewals.take(session, in: name)
+        request.options.renewed = context.renewals[session, name]
         registry.subscribe(session.slot, makeSubscription(for: request))
         if known == nil {
             router.register(request.room)
@@ -131,6 +134,7 @@ final class SubscribeRequests {
         if context.stores(registry[room].name) { return registry.wait(request) }
         guard request.options.ackWindow == nil else { return departures.refuse(request, with: .notStored) }
         registry.makeLive(request.session.slot, row)
+        context.renewals.remove(request.session, in: registry[room].name)
         let wasRecovering = request.options.recover != nil || request.options.renewed != nil
         let result = SubscribeResult(room: room, isStored: false, epoch: 0, offset: 0, wasRecovering: wasRecovering)
         context.emit(.subscribed(request.token, registry[room].name, .success(result)))

@@ -263,6 +263,22 @@ import Testing
         #expect(result.wasRecovering == !isStillStored)
     }
 
+    @Test("a client stays on a cut-off node until its renewal has started, or it has left", arguments: 0...2)
+    func endOfRenewal(end: Int) {
+        let scene = joined(at: 0, head: RoomHead(epoch: 5, first: 0, next: 3))
+        scene.head = RoomHead(epoch: 5, first: 1, next: 5)
+        scene.hub.follow(stored)
+        scene.wait(milliseconds: 0)
+        scene.expect("resubscribe; unregister")
+        if end == 0 { _ = scene.hub.unsubscribe(scene.session, room: scene.room) }
+        scene.subscribe()
+        if end == 1 { scene.answerRead() }
+        scene.hub.receive(.outage(lost: [PartitionID(0)], found: []))
+        scene.wait(milliseconds: 0)
+        let started = ["started after 4 []; stranded", "read 1000 from 3; started after 2 [3, 4]; stranded"]
+        scene.expect(end < 2 ? started[end] : "read 1000 from 3")
+    }
+
     @Test("a client that is still resubscribing when the class changes back gets the stored messages")
     func changedBackDuringRenewal() {
         let scene = joined(at: 0, head: RoomHead(epoch: 5, first: 0, next: 3))

@@ -122,6 +122,7 @@ final class HubScene {
         case .gap(_, _, let gap): return text(of: gap)
         case .dropped(_, _, let count): return "dropped \(count)"
         case .resubscribe: return "resubscribe"
+        case .stranded: return "stranded"
         case .published, .received, .channels, .patternSubscribed: return "ok"
         default: return "\(directive)"
         }
