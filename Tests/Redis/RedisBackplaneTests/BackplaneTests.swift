@@ -1,9 +1,10 @@
 import Hubs
 import Primitives
 import RESP
-import RedisBackplane
 import Rooms
 import Testing
+
+@testable import RedisBackplane
 
 @Suite struct BackplanePubSubTests {
     @Test("both the prefix and prefix:* are subscribed; a message comes once, the publisher's own node included")
@@ -316,6 +317,24 @@ import Testing
         guard case .resumed(_, 50, let next)? = scene.hubMessages().first else { return #expect(Bool(false)) }
         #expect(next == 6)
         #expect(scene.sent(.reader(0)).last?.hasSuffix("50-4 $") == true)
+    }
+
+    @Test("a channel's message is counted as dropped once its room is stored and no hub listens to the channel")
+    func becomesStored() {
+        let scene = Scene()
+        scene.connect()
+        let (channel, stream) = (RoomName("best:a"), RoomName("r"))
+        for room in [channel, stream] { scene.core.receive(.register(hub: 1, partition, room, count: 1)) }
+        for (number, deliveryClass) in [(1, DeliveryClass.bestEffort), (2, .guaranteed)] {
+            scene.core.follow(NamespaceTable([NamespacePolicy(deliveryClass: deliveryClass)]))
+            scene.core.updateChannel(of: stream, forStreamReader: 1)
+            scene.message("chat_system:r", "\(number)")
+        }
+        scene.message("chat_system:best:a", "3")
+        scene.core.receive(.unregister(hub: 1, partition, channel, count: 1))
+        scene.message("chat_system:best:a", "4")
+        #expect(payloads(scene.hubMessages()) == ["1", "3"])
+        #expect(scene.core.counters.unplaced == 2)
     }
 
     @Test("a recreated stream resets its room")
