@@ -207,6 +207,28 @@ import Testing
         #expect(node.change == EpochChange(newAfter: Position(epoch: 1001, offset: 0), sharesHistory: true))
     }
 
+    @Test("a consumer is notified once if none of its room's messages have survived")
+    func consumerOfEmptyRoom() throws {
+        let (master, node) = (ModelRedis("h1"), ModelNode("n1"))
+        func start() throws {
+            let position = Position(epoch: try #require(node.history(from: 1)).head.epoch, offset: 0)
+            let update = CursorUpdate(room: node.room, consumer: Array("c".utf8), position: position)
+            node.notify(.acknowledge(PartitionID(0), update, isUrgent: true))
+            let reply = node.history(from: 1, consumer: "c")
+            #expect(reply?.cursor == 0 && reply?.isCursorOfFormerEpoch == false)
+        }
+        node.connect(master)
+        try start()
+        let replica = master.replica("another process")
+        node.publish("lost")
+        replica.promote("h2")
+        node.connect(replica)
+        node.publish("1")
+        let reply = node.history(from: 1, consumer: "c")
+        #expect(reply?.cursor == 0 && reply?.isCursorOfFormerEpoch == true)
+        try start()
+    }
+
     @Test("two nodes that create a stream at once share one epoch")
     func createdTwice() {
         let server = ModelRedis("h1")

@@ -87,7 +87,7 @@ struct EpochRenewal {
     /// Other nodes may still have the room open in the epoch of a stream that has expired or was deleted. The new
     /// stream must refuse their appends from the start, because no subscriber would read them.
     private func creation(of name: RoomName, key: RESPArgument, after former: UInt64) -> [RESPCommand] {
-        let epoch = StreamLineage.Epoch(max(context.wall, former &+ 1), start: 0)
+        let epoch = StreamLineage.Epoch(at: context.wall, after: former)
         let id = RESPArgument(epoch.groupID.description)
         var commands = [
             RESPCommand("XGROUP", "CREATE", key, RESPArgument(StreamPosition.epochGroup), id, "MKSTREAM"),

@@ -1,4 +1,5 @@
 import Hubs
+import Primitives
 import RESP
 import Rooms
 
@@ -17,6 +18,9 @@ package struct StreamLineage: Equatable, Sendable {
             self.number = number
             self.start = start
         }
+
+        /// The first epoch of a new stream. Its number is the time, unless that of the `former` stream is as high.
+        init(at time: Timestamp, after former: UInt64) { self.init(max(time, former &+ 1), start: 0) }
 
         /// The epoch as the last-delivered id of a consumer group, which is how epochs are stored.
         package var groupID: StreamID { StreamID(number, start) }
@@ -69,12 +73,13 @@ package struct StreamLineage: Equatable, Sendable {
     }
 
     /// Returns the offset that a cursor at `id` has reached. `isTruncated` means that its consumer has seen messages
-    /// that were lost. Returns nil if the cursor belongs to another numbering.
+    /// that were lost, or that no message of its epoch has survived. Returns nil if the cursor belongs to another
+    /// numbering.
     package func resolveCursor(at id: StreamID) -> (offset: UInt64, isTruncated: Bool)? {
         for (index, epoch) in epochs.enumerated() {
             guard let offset = StreamPosition.offset(id, epoch: epoch.number) else { continue }
             let end = index + 1 < epochs.count ? epochs[index + 1].start : .max
-            return (min(offset, end), offset > end)
+            return (min(offset, end), offset > end || end == 0)
         }
         return nil
     }

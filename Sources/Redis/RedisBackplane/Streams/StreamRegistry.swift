@@ -117,7 +117,7 @@ final class StreamRegistry {
     /// Returns the commands that read a stream's epoch, bounds and cursors. A stream that another program has created
     /// gets an epoch first. One that does not exist is left to `EpochRenewal`.
     func openCommands(key: [UInt8], after epoch: UInt64) -> [RESPCommand] {
-        let created = StreamID(max(context.wall, epoch &+ 1), 0)
+        let created = StreamLineage.Epoch(at: context.wall, after: epoch).groupID
         let name = RESPArgument(key)
         return [
             RESPCommand("XGROUP", "CREATE", name, "vencejo", RESPArgument(created.description)),
