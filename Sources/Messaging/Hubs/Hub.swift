@@ -308,6 +308,7 @@ package final class Hub {
 
     package func closeSession(_ session: SessionID) {
         acknowledgements.forget(session)
+        context.renewals.forget(session)
         departures.close(session)
     }
 

@@ -4,32 +4,45 @@ import Rooms
 /// Where subscriptions continue when clients renew them, after their room has become stored or begun a new epoch. Each
 /// is kept until the new subscription has started.
 struct Renewals {
+    private struct Renewal {
+        var start: EpochChange
+        /// When to stop waiting for the client's request.
+        var deadline: Instant
+    }
+
     /// How long clients have to resubscribe.
     private static let timeout = Interval.seconds(60)
 
-    private var starts: [SessionID: [RoomName: EpochChange]] = [:]
-    private var deadline = Instant.zero
+    private var renewals: [SessionID: [RoomName: Renewal]] = [:]
+    private var nextSweep = Instant.zero
 
-    subscript(session: SessionID, room: RoomName) -> EpochChange? { starts.isEmpty ? nil : starts[session]?[room] }
-
-    func isExpected(from session: SessionID) -> Bool { starts[session] != nil }
+    func isExpected(from session: SessionID) -> Bool { renewals[session] != nil }
 
     mutating func expect(_ session: SessionID, in room: RoomName, after change: EpochChange, now: Instant) {
-        starts[session, default: [:]][room] = change
-        deadline = now + Renewals.timeout
+        renewals[session, default: [:]][room] = Renewal(start: change, deadline: now + Renewals.timeout)
     }
 
     mutating func rewind(_ session: SessionID, in room: RoomName, to next: UInt64) {
-        if let change = self[session, room] { starts[session]?[room] = change.rewound(to: next) }
+        if let start = renewals[session]?[room]?.start { renewals[session]?[room]?.start = start.rewound(to: next) }
+    }
+
+    /// The client has subscribed. Returns where it continues, if this is a renewal, which then no longer expires.
+    mutating func begin(_ session: SessionID, in room: RoomName) -> EpochChange? {
+        guard !renewals.isEmpty else { return nil }
+        renewals[session]?[room]?.deadline = .distantFuture
+        return renewals[session]?[room]?.start
     }
 
     mutating func remove(_ session: SessionID, in room: RoomName) {
-        guard self[session, room] != nil else { return }
-        starts[session]?[room] = nil
-        if starts[session]?.isEmpty == true { starts[session] = nil }
+        guard !renewals.isEmpty, renewals[session]?.removeValue(forKey: room) != nil else { return }
+        if renewals[session]?.isEmpty == true { forget(session) }
     }
 
+    mutating func forget(_ session: SessionID) { if !renewals.isEmpty { renewals[session] = nil } }
+
     mutating func expire(at now: Instant) {
-        if !starts.isEmpty, deadline <= now { starts.removeAll() }
+        guard !renewals.isEmpty, now >= nextSweep else { return }
+        nextSweep = now + .seconds(10)
+        renewals = renewals.mapValues { $0.filter { $0.value.deadline > now } }.filter { !$0.value.isEmpty }
     }
 }

@@ -49,18 +49,15 @@ final class SubscribeRequests {
         func fail(_ error: RequestError) { context.emit(.subscribed(token, name, .failure(error))) }
         if let (room, row) = registry.subscription(of: session, to: name) {
             guard options.takesOver else { return fail(.alreadySubscribed) }
-            return replace(row: row, with: PendingSubscribe(token: token, room: room, options: options))
+            return replace(row: row, with: accept(token, in: room, options))
         }
         // The RESP server has its own limit for Redis clients.
         let isWithinLimit = registry.subscriptionCount(of: session.slot) < context.settings.subscriptionsPerSession
         guard options.isCounted || isWithinLimit else { return fail(.tooManySubscriptions) }
         // Reaching the node's limit is not this client's fault, and the condition is temporary.
         guard registry.reserveSubscription(limit: context.settings.maxSubscriptions) else { return fail(.busy) }
-        // A client with a position of its own needs no other, and may move to another node.
-        if options.recover != nil { context.renewals.remove(session, in: name) }
         let known = registry.room(named: name)
-        var request = PendingSubscribe(token: token, room: known ?? addRoom(name), options: options)
-        request.options.renewed = context.renewals[session, name]
+        let request = accept(token, in: known ?? addRoom(name), options)
         registry.subscribe(session.slot, makeSubscription(for: request))
         if known == nil {
             router.register(request.room)
@@ -68,6 +65,14 @@ final class SubscribeRequests {
             counts.markChanged(request.room)
         }
         admit(request)
+    }
+
+    private func accept(_ token: RequestToken, in room: HubRoomID, _ options: SubscribeOptions) -> PendingSubscribe {
+        // A client with a position of its own needs no other, and may move to another node.
+        if options.recover != nil { context.renewals.remove(token.session, in: registry[room].name) }
+        var request = PendingSubscribe(token: token, room: room, options: options)
+        request.options.renewed = context.renewals.begin(token.session, in: registry[room].name)
+        return request
     }
 
     /// Replaces the session's subscription without leaving the room. If the new one specifies no position, it continues

@@ -273,10 +273,27 @@ import Testing
         if end == 0 { _ = scene.hub.unsubscribe(scene.session, room: scene.room) }
         scene.subscribe()
         if end == 1 { scene.answerRead() }
+        scene.wait(milliseconds: 100_000)
         scene.hub.receive(.outage(lost: [PartitionID(0)], found: []))
         scene.wait(milliseconds: 0)
         let started = ["started after 4 []; stranded", "read 1000 from 3; started after 2 [3, 4]; stranded"]
         scene.expect(end < 2 ? started[end] : "read 1000 from 3")
+    }
+
+    @Test("a client that does not resubscribe within a minute loses its position, whatever others do")
+    func lateRenewal() throws {
+        let scene = joined(at: 0, head: RoomHead(epoch: 5, first: 0, next: 3))
+        let other = RequestToken(session: try #require(scene.hub.openSession()), command: 1)
+        scene.hub.subscribe(other, room: scene.room, options: SubscribeOptions())
+        scene.head = RoomHead(epoch: 5, first: 1, next: 5)
+        scene.hub.follow(stored)
+        scene.wait(milliseconds: 0)
+        scene.hub.subscribe(other, room: scene.room, options: SubscribeOptions())
+        scene.wait(milliseconds: 50_000)
+        #expect(scene.takeOutput().hasSuffix("noQuorum; unregister"))
+        scene.wait(milliseconds: 20_000)
+        scene.subscribe()
+        scene.expect("started after 4 []")
     }
 
     @Test("a client that is still resubscribing when the class changes back gets the stored messages")
