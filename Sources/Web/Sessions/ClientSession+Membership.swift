@@ -140,12 +140,25 @@ extension ClientSession {
 
     final func row(of name: RoomName) -> Int? { memberships.firstIndex { $0.name == name } }
 
-    /// True if the client would continue in all its stored rooms. A reconnect does not restore a room that a backend
-    /// has added, which is the kind of server-side room that has a grant.
+    /// True if the client would continue in all its stored rooms.
     final var losesNothingByReconnecting: Bool {
-        guard resumesByPosition else { return false }
-        return !memberships.contains {
-            $0.isServerSide && $0.hasToken && edge.broker.policy(for: $0.name).deliveryClass.isLogged
+        resumesByPosition
+            && memberships.allSatisfy { resumes($0) || !edge.broker.policy(for: $0.name).deliveryClass.isLogged }
+    }
+
+    /// Whether the client would continue in this room if it is stored. A reconnect does not restore a room that a
+    /// backend has added, which is the kind of server-side room that has a grant.
+    private final func resumes(_ membership: Membership) -> Bool {
+        resumesByPosition && !(membership.isServerSide && membership.hasToken)
+    }
+
+    /// Tells a client that leaves a cut-off node in which rooms it will not get what the node has missed. That includes
+    /// best-effort rooms: one may have become stored meanwhile, and the client has no position in it.
+    final func announceOutage() {
+        for membership in memberships where membership.room >= 0 {
+            guard !resumes(membership) || !edge.dispatcher.record(of: membership.room).isStored else { continue }
+            let unknown = MessageLoss.Extent.gap(epoch: 0, first: 0, last: 0)
+            send(reply: form.frame(MessageLoss(room: membership.name.bytes, extent: unknown, reason: "cut_off")))
         }
     }
 

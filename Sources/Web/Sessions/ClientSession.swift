@@ -197,6 +197,11 @@ class ClientSession: SessionDefaults {
 
     /// Leaves a room. Its queued messages are removed, so that none is delivered after a new subscription.
     final func leave(_ name: RoomName) {
+        // A client that was asked to resubscribe has no membership, but the broker still has its position.
+        defer {
+            _ = edge.broker.unsubscribe(id, room: name)
+            edge.noteBrokerCall()
+        }
         guard let row = row(of: name) else { return }
         let former = memberships.remove(at: row)
         departed(from: former)
@@ -204,8 +209,6 @@ class ClientSession: SessionDefaults {
         if former.room >= 0 { forget(former.room) }
         heartbeat.left(namespace: former.namespace)
         connection.releasePermit(inNamespace: former.namespace, keeping: memberships)
-        _ = edge.broker.unsubscribe(id, room: name)
-        edge.noteBrokerCall()
         // The broker no longer answers the request.
         if let number = former.pending { gaveUp(number) }
     }

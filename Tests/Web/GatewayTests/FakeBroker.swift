@@ -217,7 +217,10 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
         for waiter in found { subscribe(waiter.token, room: waiter.room, options: waiter.options) }
     }
 
+    private(set) var unsubscribed: [RoomName] = []
+
     func unsubscribe(_ session: SessionID, room: RoomName) -> Bool {
+        unsubscribed.append(room)
         waiting.removeAll { $0.token.session == session && $0.room == room }
         if let row = members.firstIndex(where: { $0.session == session && $0.room == room }) {
             let member = members.remove(at: row).member

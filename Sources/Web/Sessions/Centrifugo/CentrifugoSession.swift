@@ -242,8 +242,6 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         case .subscribe(let request): subscribes.start(id, request)
         case .unsubscribe(let channel):
             leave(RoomName(channel))
-            // If the client was asked to resubscribe, the broker still has its position.
-            _ = edge.broker.unsubscribe(self.id, room: RoomName(channel))
             send { ReplyEncoder.appendUnsubscribe(id: id, as: format, to: &$0) }
         case .publish(let request): publishes.publish(id, request)
         case .history(let request): queries.history(id, request)

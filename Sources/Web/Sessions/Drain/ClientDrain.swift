@@ -47,6 +47,7 @@ final class ClientDrain {
         guard !session.phase.isLeaving, acceptsLoss || session.losesNothingByReconnecting,
             session.connection.beginLeaving() != nil
         else { return }
+        session.announceOutage()
         leaving.append((session, context.now + ClientDrain.strandedPatience))
     }
 

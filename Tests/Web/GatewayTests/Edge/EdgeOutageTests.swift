@@ -1,6 +1,7 @@
 import ClientProtocol
 import Hubs
 import Primitives
+import Rooms
 import Testing
 
 @testable import Sessions
@@ -27,6 +28,25 @@ import Testing
         #expect(node.edge.metrics.moved == 1)
     }
 
+    @Test("a client that leaves is told of the rooms in which it has no position", arguments: [true, false])
+    func withoutPosition(isSDK: Bool) {
+        let client = isSDK ? EdgePeer(.quiet()) : EdgePeer(.quiet(), "GET /sse?room=a&room=live:b")
+        for room in ["a", "live:b"] where isSDK { client.ask("'subscribe':{'channel':'\(room)'}", "'subscribe':{") }
+        _ = client.stream.takeText()
+        strand(client.node)
+        let notice = isSDK ? "'channel':'live:b','gap':{…'cut_off'…shutdown" : "event: gap…'live:b'…'cut_off'…3001"
+        client.gets(notice, without: #""a""#)
+    }
+
+    @Test("a client that is told to resubscribe, but unsubscribes, leaves no position behind")
+    func abandonedRenewal() {
+        let client = EdgePeer(.quiet())
+        client.ask("'subscribe':{'channel':'a'}", "'subscribe':{")
+        client.node.cancelSubscriptions()
+        client.ask("'unsubscribe':{'channel':'a'}", "'id':2,'unsubscribe'")
+        #expect(client.node.broker.unsubscribed == [RoomName("a")])
+    }
+
     @Test("clients that would lose messages only leave if the setting says so", arguments: ["/ws", "/app/k"])
     func lossy(target: String) {
         let app = PusherApp(PusherApp.Settings(id: "1", key: "k", roomPrefix: "p:"), signer: GateSite.secrets)
@@ -36,6 +56,7 @@ import Testing
         #expect(node.edge.metrics.activeSessions == 1)
         strand(client.node, acceptsLoss: true)
         #expect(node.edge.metrics.activeSessions == 0 && node.edge.metrics.moved == 1)
+        if target == "/ws" { client.gets("{'type':'gap','from':0,'to':0,'room':'all'}") }
     }
 
     @Test("an SDK stays if a backend has added a stored room, which a reconnect would not restore")
