@@ -275,6 +275,7 @@ package final class Hub {
         case .resumed(let room, let epoch, let next):
             if !classChanges.recover(room, epoch: epoch, upTo: next) { delivery.resume(room, epoch: epoch, next: next) }
         case .roomReset(let room, let change): registrations.restart(room, change)
+        case .stored(let room, let time): classChanges.recover(room, storedAt: time)
         case .outage(let lost, let found): stranded.note(lost: lost, found: found)
         case .counted(let token): if !subscribes.startCounted(number: token) { patterns.confirm(token) }
         case .cursorsSaved(let token): acknowledgements.noteSaved(token)

@@ -3,6 +3,9 @@ import Rooms
 
 /// The settings of a hub.
 package struct HubSettings: Sendable {
+    /// How far apart nodes in Redis mode may reload.
+    package static let reloadWindow = Interval.seconds(30)
+
     /// The number of the hub among those that share the relays or a Redis.
     package var shard: Int
     package var map: PartitionMap

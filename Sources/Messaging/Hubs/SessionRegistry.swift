@@ -117,8 +117,8 @@ final class SessionRegistry {
         let name: RoomName
         var policy: NamespacePolicy
         let partition: PartitionID
-        /// When the room got its first subscriber.
-        let addedAt: Timestamp
+        /// When the room got its first subscriber, or last stopped being stored for its subscribers.
+        var addedAt: Timestamp
         /// The room's live position is known.
         var isLive = false
         var epoch: UInt64 = 0

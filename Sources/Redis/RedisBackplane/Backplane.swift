@@ -19,6 +19,7 @@ package final class Backplane {
     private let peers: PeerRegistry
     private let shardSubscriptions: ShardSubscriptions
     private let pubSub: PubSubRooms
+    private let missed: MissedMessageScan
     private let history: HistoryMonitor
     private let renewal: EpochRenewal
     private let streams: StreamRegistry
@@ -39,6 +40,7 @@ package final class Backplane {
         peers = PeerRegistry(context, calls: calls)
         shardSubscriptions = ShardSubscriptions(context)
         pubSub = PubSubRooms(context, probeChannel: linkMonitor.probeChannel, shardSubscriptions: shardSubscriptions)
+        missed = MissedMessageScan(context, pubSub: pubSub)
         history = HistoryMonitor(context)
         renewal = EpochRenewal(context, history: history)
         streams = StreamRegistry(context)
@@ -82,6 +84,7 @@ package final class Backplane {
     package func tick() {
         linkMonitor.tick()
         pubSub.tick()
+        missed.tick()
         shardSubscriptions.tick()
         if context.isUp {
             linkMonitor.probeIfDue()
@@ -139,6 +142,7 @@ package final class Backplane {
         linkMonitor.onRestored()
         peers.onRestored()
         pubSub.flush()
+        missed.start()
         streams.reopenAll()
     }
 
@@ -169,7 +173,7 @@ package final class Backplane {
         case .publish(let hub, let token, _, let command, let deadline, _):
             appender.append(command, hub: hub, token: token, deadline: deadline)
         case .register(let hub, _, let room, _, let isStoredForHub):
-            if isStoredForHub || isStored(room) {
+            if isStoredForHub || settings.stores(room) {
                 readers.register(hub: hub, for: room)
             } else {
                 pubSub.register(hub: hub, for: room)
@@ -190,8 +194,6 @@ package final class Backplane {
         }
     }
 
-    private func isStored(_ room: RoomName) -> Bool { context.policy(for: room).deliveryClass.isLogged }
-
     // MARK: Router
 
     var roomCount: UInt64 { UInt64(streams.count + pubSub.count) }
@@ -204,7 +206,10 @@ package final class Backplane {
     func resume(_ attempt: StreamFetcher.Attempt) { fetcher.start(attempt) }
     func takeReferrals() -> [Referral] { context.takeReferrals() }
 
-    func follow(_ namespaces: NamespaceTable) { context.follow(namespaces) }
+    func follow(_ namespaces: NamespaceTable) {
+        context.follow(namespaces)
+        missed.start()
+    }
 
     /// The hubs that subscribe to each stream.
     var streamSubscribers: [(room: RoomName, hubs: [Int])] {
@@ -214,7 +219,8 @@ package final class Backplane {
     /// A hub keeps reading the stream of a room that is no longer stored for a while (see `DeliveryClassChanges`).
     /// Meanwhile, it needs the room's channel too.
     func updateChannel(of room: RoomName, forStreamReader hub: Int) {
-        if isStored(room) { pubSub.unregister(hub: hub, from: room) } else { pubSub.listen(hub: hub, to: room) }
+        guard !settings.stores(room) else { return pubSub.unregister(hub: hub, from: room) }
+        pubSub.listen(hub: hub, to: room)
     }
 
     func use(localTag: String?) { context.localTag = localTag }
@@ -252,7 +258,11 @@ package final class Backplane {
         if room.isNeeded { streams.open(room) }
     }
 
-    func adopt(_ channel: Handover.Channel) { pubSub.adopt(channel) }
+    func adopt(_ channel: Handover.Channel) {
+        pubSub.adopt(channel)
+        missed.add(channel.room)
+    }
+
     func adopt(_ update: CursorUpdate) { cursors.record(update, isUrgent: true) }
 
     // MARK: Replies
@@ -362,6 +372,7 @@ package final class Backplane {
         case .oldest(let rooms): retention.onOldestEntries(of: rooms, values)
         case .expired(let rooms): retention.onPage(ofFirst: rooms, values)
         case .scan(let step): scan.onReply(to: step, values)
+        case .newest(let rooms): missed.onNewestEntries(of: rooms, values)
         case .cursors(let rooms): cursors.onReply(for: rooms, values)
         case .channelListing: peers.onChannelsListed(values?.first)
         case .registration:

@@ -214,6 +214,8 @@ enum PoolPurpose {
     /// Reads a page of the oldest messages of the first of these rooms. The others are trimmed afterwards.
     case expired(ArraySlice<RoomName>)
     case scan(ExpiryScan.Step)
+    /// Reads the newest stored message of each of these best-effort rooms.
+    case newest([RoomName])
     case cursors([RoomName])
     case registration
     case channelListing

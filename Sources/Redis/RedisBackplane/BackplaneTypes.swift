@@ -45,6 +45,8 @@ package struct BackplaneSettings: Sendable {
     package var seed: UInt64 = 1
 
     package init() {}
+
+    func stores(_ room: RoomName) -> Bool { namespaces.deliveryClass(of: room).isLogged }
 }
 
 /// A connection that only the backplane uses.

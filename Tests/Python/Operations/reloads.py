@@ -1,5 +1,6 @@
 """Changes the application's settings of running nodes. Usage: reloads.py VENCEJO [TEST ...]"""
 
+import itertools
 import json
 import re
 import signal
@@ -165,6 +166,34 @@ def class_change(starter):
             while not {stored[-1], sent[-1]} <= set(received):
                 received += re.findall(r"item \d+\.", link.recv(30))
             assert [item for item in received if item in stored] == stored
+
+
+def missed_class_change(starter):
+    """A node in Redis mode is paused while a room is stored, and never reloads. Its subscriber misses nothing."""
+    feed = partial(namespace, "feed:", "anonymous_subscribe = true")
+    serve(starter, feed('class = "best_effort"'), mode="redis")
+    link, stored, numbers = join(starter, "feed:a", 2), [], itertools.count()
+
+    def publish():
+        text = f"item {next(numbers)}."
+        if starter.call_api("publish", channel="feed:a", data=text)["result"].get("offset"):
+            stored.append(text)
+        return text in stored
+
+    starter.nodes[2].send_signal(signal.SIGSTOP)
+    for is_stored in (True, False):
+        starter.configure(feed('class = "guaranteed"' if is_stored else 'class = "best_effort"'))
+        starter.nodes[0].send_signal(signal.SIGHUP)
+        until(lambda wanted=is_stored: publish() == wanted, "the reload")
+        for _ in range(20 * is_stored):
+            publish()
+    # Only a second or more counts as a pause.
+    time.sleep(1.5)
+    starter.nodes[2].send_signal(signal.SIGCONT)
+    received = []
+    while len(received) < len(stored):
+        received += [item for item in re.findall(r"item \d+\.", link.recv(30)) if item in stored]
+    assert received == stored
 
 
 def command(starter):
@@ -447,6 +476,6 @@ def level_memory(starter):
 TESTS = {mode: partial(under_traffic, mode=mode) for mode in ("standalone", "cluster", "redis")}
 TESTS |= {test.__name__: test for test in (command, hooks, new_rules, consumer, majority, watched, level_memory)}
 TESTS |= {test.__name__: test for test in (hook_key, stream_keys, many_revocations, full_revocations)}
-TESTS |= {test.__name__: test for test in (first_pusher_webhook, first_connect_hook, class_change)}
+TESTS |= {test.__name__: test for test in (first_pusher_webhook, first_connect_hook, class_change, missed_class_change)}
 TESTS |= {f"room_prefix_{mode}": partial(room_prefix, mode=mode) for mode in ("standalone", "cluster")}
 main({name: (test, Starter) for name, test in TESTS.items()})

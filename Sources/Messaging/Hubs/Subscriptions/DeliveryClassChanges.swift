@@ -12,6 +12,7 @@ import Rooms
 /// - The room is no longer stored. It keeps its old class until every publish that was already accepted is decided, and
 ///   until this node and its lagging sessions have caught up. That also holds through a new epoch. Best-effort messages
 ///   are delivered in the meantime, too.
+/// - The node has missed both changes. When it learns of the stored messages, it goes through one after the other.
 final class DeliveryClassChanges {
     /// A room whose class no longer matches its namespace.
     private struct Change {
@@ -28,8 +29,6 @@ final class DeliveryClassChanges {
 
     /// How long lagging sessions may delay a change.
     private static let timeout = Interval.seconds(60)
-    /// How far apart nodes in Redis mode may reload.
-    private static let reloadWindow = Interval.seconds(30)
 
     private let context: HubContext
     private let registry: SessionRegistry
@@ -60,7 +59,7 @@ final class DeliveryClassChanges {
         for change in pending + reading.values + answered { searches[change.name] = change.search }
         let renewing = pending.filter(\.awaitsRenewals).map(\.name)
         (pending, reading, answered, context.stillStored) = ([], [:], [], [])
-        overlap = isAgreed ? context.settings.requestTimeout : DeliveryClassChanges.reloadWindow
+        overlap = isAgreed ? context.settings.requestTimeout : HubSettings.reloadWindow
         nextCheck = context.now
         for name in renewing { awaitRenewals(in: name) }
         for id in registry.roomSlots where registry[id].subscribers > 0 {
@@ -96,6 +95,17 @@ final class DeliveryClassChanges {
         context.stillStored.insert(name)
         startStoring(id, change)
         return true
+    }
+
+    /// In Redis mode: another node has stored a message in a best-effort room, so this one has missed a reload. If the
+    /// room had its subscribers by then, this makes it stored for them.
+    func recover(_ name: RoomName, storedAt time: Timestamp) {
+        guard let id = registry.room(named: name), registry[id].isLive, !registry[id].isStored,
+            time >= registry[id].addedAt, !context.subscriptionPolicy(for: name).deliveryClass.isLogged
+        else { return }
+        overlap = HubSettings.reloadWindow
+        context.stillStored.insert(name)
+        startStoring(id, Change(name: name, due: context.now, search: TimeSearch(before: registry[id].addedAt)))
     }
 
     var isDue: Bool { !answered.isEmpty || !pending.isEmpty && context.now >= nextCheck }
@@ -161,6 +171,7 @@ final class DeliveryClassChanges {
         }
         finish(change)
         registry[id].policy = context.policy(for: change.name)
+        registry[id].addedAt = context.wall
         registrations.reset(change.name)
     }
 

@@ -35,8 +35,11 @@ final class PubSubRooms {
     /// Redis has confirmed every subscription.
     var isSubscribed: Bool { subscriptions.isComplete }
     var count: Int { interest.count }
+    /// In no particular order.
+    var rooms: [RoomName] { Array(interest.keys) }
 
     func holds(_ room: RoomName) -> Bool { interest[room] != nil }
+    func hubs(in room: RoomName) -> [Int] { interest[room] ?? [] }
 
     // MARK: Time and the link
 

@@ -83,7 +83,7 @@ final class ServerTable {
         for server in servers { server.core.follow(namespaces) }
     }
 
-    func isStored(_ room: RoomName) -> Bool { settings.namespaces.deliveryClass(of: room).isLogged }
+    func isStored(_ room: RoomName) -> Bool { settings.stores(room) }
 
     /// For commands without a key.
     var anyServer: BackplaneServer { servers.first { $0.isUp && $0.slotCount > 0 } ?? owner(of: 0) }

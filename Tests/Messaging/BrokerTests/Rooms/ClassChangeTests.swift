@@ -194,6 +194,41 @@ import Testing
         scene.expect("read 1 from 1; resubscribe; started after 1 []; unregister; register")
     }
 
+    @Test("a node that has missed both reloads delivers what was stored, and then returns to best effort")
+    func missedReloads() {
+        let scene = joined(at: 19, head: channel)
+        scene.head = RoomHead(epoch: 5, first: 1, next: 22)
+        scene.hub.receive(.stored(scene.room, at: 18_999))
+        scene.expect("")
+        for _ in 1...2 { scene.hub.receive(.stored(scene.room, at: 21_000)) }
+        scene.expect("read 1 from 1")
+        #expect(renew(scene) == "started after 18 [19, 20, 21]")
+        scene.hub.receive(.stored(scene.room, at: 200_000))
+        scene.wait(milliseconds: 29_900)
+        scene.expect("")
+        scene.wait(milliseconds: 100)
+        scene.answerRead()
+        scene.wait(milliseconds: 0)
+        scene.expect("look up; resubscribe; unregister")
+    }
+
+    @Test("what was delivered while the room was stored does not count as missed")
+    func deliveredBefore() throws {
+        let scene = HubScene()
+        scene.subscribe()
+        scene.hub.follow(bestEffort, isAgreed: false)
+        scene.wait(milliseconds: 30_000)
+        scene.answerRead()
+        // A subscription that has not started keeps the room in the hub.
+        let token = RequestToken(session: try #require(scene.hub.openSession()), command: 1)
+        scene.hub.subscribe(token, room: scene.room, options: SubscribeOptions(fromBeginning: true, timeout: .endless))
+        scene.wait(milliseconds: 60_000)
+        scene.hub.receive(.registered(scene.room, head: channel, live: true))
+        #expect(scene.takeOutput().hasSuffix("resubscribe; started after 0 []; unregister; register"))
+        scene.hub.receive(.stored(scene.room, at: 5000))
+        scene.expect("")
+    }
+
     // MARK: Stored, while the node was cut off
 
     /// What a relay without an owner says of a best-effort room.

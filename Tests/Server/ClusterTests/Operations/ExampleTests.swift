@@ -29,7 +29,7 @@ extension RealProcesses {
                 Effort.of(
                     [
                         "cluster", "command", "hooks", "new_rules", "consumer", "stream_keys", "room_prefix_cluster",
-                        "first_pusher_webhook", "first_connect_hook", "class_change",
+                        "first_pusher_webhook", "first_connect_hook", "class_change", "missed_class_change",
                     ],
                     thorough: []
                 )

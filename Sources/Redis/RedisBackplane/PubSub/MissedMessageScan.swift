@@ -1,0 +1,68 @@
+import Hubs
+import Primitives
+import RESP
+import Rooms
+
+/// Looks for messages that other nodes have stored in this node's best-effort rooms, and tells the rooms' hubs.
+///
+/// Nodes share no settings, so one that is paused or cut off can miss that a room was stored for a while. The scan runs
+/// after a reload, a pause or a reconnect, and once more when all other nodes must have reloaded. It creates no stream.
+final class MissedMessageScan {
+    private static let batchSize = 100
+    /// A longer time between two ticks counts as a pause of the process.
+    private static let pause = Interval.seconds(1)
+
+    private let context: BackplaneContext
+    private let pubSub: PubSubRooms
+    /// The rooms that are left in this pass. Their order does not matter.
+    private var unchecked: [RoomName] = []
+    private var nextPass = Instant.distantFuture
+    private var lastPass = Instant.zero
+    /// Nothing is sent before this time. It is in the distant future while a request is in flight.
+    private var nextRequest = Instant.zero
+    private var lastTick: Instant
+
+    init(_ context: BackplaneContext, pubSub: PubSubRooms) {
+        self.context = context
+        self.pubSub = pubSub
+        lastTick = context.now
+    }
+
+    func start() { (nextPass, lastPass) = (context.now, context.now + HubSettings.reloadWindow) }
+
+    /// Adds a room that comes from another server, whose scan may not have reached it.
+    func add(_ room: RoomName) { unchecked.append(room) }
+
+    func tick() {
+        if context.now - exchange(&lastTick, with: context.now) > Self.pause { start() }
+        guard context.isUp, context.now >= nextRequest else { return }
+        if context.now >= nextPass {
+            nextPass = context.now < lastPass ? lastPass : .distantFuture
+            unchecked = pubSub.rooms
+        }
+        guard !unchecked.isEmpty else { return }
+        let rooms = unchecked.suffix(Self.batchSize).filter { !context.settings.stores($0) }
+        unchecked.removeLast(min(unchecked.count, Self.batchSize))
+        guard !rooms.isEmpty else { return }
+        nextRequest = .distantFuture
+        let commands = rooms.map {
+            RESPCommand("XREVRANGE", RESPArgument(context.names.stream(of: $0)), "+", "-", "COUNT", "1")
+        }
+        context.sendByKey(commands, for: .newest(rooms))
+    }
+
+    /// Ignores lasting errors, because a deployment without stored rooms may not be allowed to read streams.
+    func onNewestEntries(of rooms: [RoomName], _ values: [RESPValue]?) {
+        guard let values, context.isUp, !values.contains(where: \.isTransient) else {
+            // The other rooms come first, because their streams may be on masters that work.
+            unchecked.insert(contentsOf: rooms, at: 0)
+            nextRequest = context.now + StreamRegistry.retryDelay
+            return
+        }
+        nextRequest = context.now
+        for (room, value) in zip(rooms, values) {
+            guard let entry = value.elements?.first.flatMap(StreamEntry.init) else { continue }
+            for hub in pubSub.hubs(in: room) { context.notify(hub, .stored(room, at: entry.publication.timestamp)) }
+        }
+    }
+}
