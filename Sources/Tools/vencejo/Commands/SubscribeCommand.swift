@@ -61,9 +61,10 @@ struct SubscribeCommand: AsyncParsableCommand {
             case .subscribed(let position, let wasRecovering, let recovered):
                 let place = position.map { " after offset \($0.offset), epoch \(EpochText.of($0.epoch))" } ?? ""
                 note("subscribed to \(room)\(place)")
-                if wasRecovering, !recovered { note("some earlier messages are no longer retained") }
-            case .gap(let first, let last, let reason): note("offsets \(first)...\(last) are lost here: \(reason)")
-            case .dropped(let number): note("\(number) messages were dropped: this reader is too slow")
+                if wasRecovering, !recovered { warn("some earlier messages are no longer retained") }
+            case .gap(_, 0, let reason): warn("some messages may be lost here: \(reason)")
+            case .gap(let first, let last, let reason): warn("offsets \(first)...\(last) are lost here: \(reason)")
+            case .dropped(let number): warn("\(number) messages were dropped: this reader is too slow")
             case .disconnected(let code, let reconnects):
                 note("disconnected (\(code))" + (reconnects ? ", reconnecting" : ""))
             case .ended(let failure):
@@ -85,7 +86,8 @@ struct SubscribeCommand: AsyncParsableCommand {
         }
     }
 
-    private func note(_ text: String) { if !json { Output.error("-- \(text)") } }
+    private func note(_ text: String) { if !json { warn(text) } }
+    private func warn(_ text: String) { Output.error("-- \(text)") }
 
     /// Returns a message as a line of text.
     static func text(_ message: ReceivedMessage) -> String {

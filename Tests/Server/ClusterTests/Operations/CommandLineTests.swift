@@ -66,6 +66,10 @@ extension RealProcesses {
                 let restarted = try await Executable.run(foreign + config).lines
                 #expect(restarted.contains(wanted[0]), "\(restarted)")
                 #expect(restarted.contains("-- some earlier messages are no longer retained"), "\(restarted)")
+                let warnings = try await Executable.run(foreign + ["--json"] + config).lines.filter {
+                    $0.hasPrefix("--")
+                }
+                #expect(warnings.count == 2 && warnings.contains("-- some messages may be lost here: epoch"))
 
                 var status = try await Executable.run(["status", "--events"] + config)
                 // The cluster is unhealthy for a moment whenever a partition moves to its preferred owner.
