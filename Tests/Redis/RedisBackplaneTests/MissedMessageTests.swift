@@ -1,9 +1,10 @@
 import Hubs
 import Primitives
 import RESP
-import RedisBackplane
 import Rooms
 import Testing
+
+@testable import RedisBackplane
 
 /// How a node finds what other nodes have stored in its best-effort rooms.
 @Suite struct MissedMessageTests {
@@ -58,6 +59,13 @@ import Testing
         }
         #expect(checked(scene, seconds: 29) == ["best:a"])
         #expect(checked(scene, seconds: 100) == ["best:a"])
+    }
+
+    @Test("a room that comes from another server is checked")
+    func adopted() {
+        let scene = scene()
+        scene.core.adopt(Handover.Channel(room: RoomName("best:b"), hubs: [1], unconfirmed: []))
+        #expect(checked(scene, seconds: 40) == ["best:b"])
     }
 
     @Test("every room is checked, and hubs only hear of those with stored messages")
