@@ -313,8 +313,15 @@ package final class Hub {
         departures.close(session)
     }
 
-    /// The next `Outage` may lead to `.stranded` for all subscriptions again.
-    package func endOutage() { stranded.endOutage() }
+    /// See `Outage.isOn`. After an outage, the next one may lead to `.stranded` for all subscriptions again.
+    package var isInOutage = false {
+        didSet { if !isInOutage { stranded.endOutage() } }
+    }
+
+    /// The rooms that have become stored, and in which the session has yet to get a position.
+    package func roomsWithoutPosition(of session: SessionID) -> [RoomName] {
+        context.renewals.roomsWithoutPosition(of: session)
+    }
 
     package var sessionCount: Int { registry.openSessions }
     package var roomCount: Int { registry.roomCount }

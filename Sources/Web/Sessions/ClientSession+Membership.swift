@@ -152,14 +152,21 @@ extension ClientSession {
         resumesByPosition && !(membership.isServerSide && membership.hasToken)
     }
 
-    /// Tells a client that leaves a cut-off node in which rooms it will not get what the node has missed. That includes
-    /// best-effort rooms: one may have become stored meanwhile, and the client has no position in it.
-    final func announceOutage() {
+    /// Tells a client that is sent to another node in which rooms it may have missed messages that it will not get
+    /// there. In an outage, that includes best-effort rooms, because one may have become stored meanwhile.
+    final func announceUnrecoverableRooms() {
+        for room in edge.broker.roomsWithoutPosition(of: id) { announceUnrecoverable(room) }
+        guard edge.broker.isInOutage else { return }
         for membership in memberships where membership.room >= 0 {
-            guard !resumes(membership) || !edge.dispatcher.record(of: membership.room).isStored else { continue }
-            let unknown = MessageLoss.Extent.gap(epoch: 0, first: 0, last: 0)
-            send(reply: form.frame(MessageLoss(room: membership.name.bytes, extent: unknown, reason: "cut_off")))
+            let isStored = edge.dispatcher.record(of: membership.room).isStored
+            if !isStored || !resumes(membership) { announceUnrecoverable(membership.name) }
         }
+    }
+
+    /// Announces a gap whose extent is unknown.
+    final func announceUnrecoverable(_ room: RoomName) {
+        let loss = MessageLoss(room: room.bytes, extent: .gap(epoch: 0, first: 0, last: 0), reason: "unrecoverable")
+        send(reply: form.frame(loss))
     }
 
     /// Applies a subscription token, or the result of the subscribe hook.

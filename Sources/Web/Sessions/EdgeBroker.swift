@@ -11,6 +11,8 @@ package protocol SessionBroker: AnyObject {
     var knowsCluster: Bool { get }
     /// See `Hub.defersInputAfter`.
     var defersInputAfter: Instant { get }
+    /// The node is cut off from its cluster, or was so recently that it may not have caught up.
+    var isInOutage: Bool { get }
     /// Returns nil at the shard's limit.
     func openSession() -> SessionID?
     func closeSession(_ session: SessionID)
@@ -53,6 +55,8 @@ package protocol SessionBroker: AnyObject {
     func pause(_ session: SessionID, _ room: HubRoomID, nextOffset: UInt64)
     /// After `.resubscribe`: the session has discarded the room's queued messages from `nextOffset` on.
     func rewindRenewal(_ session: SessionID, _ room: RoomName, nextOffset: UInt64)
+    /// See `Hub.roomsWithoutPosition`.
+    func roomsWithoutPosition(of session: SessionID) -> [RoomName]
 
     /// The slots of the sessions that get `.broadcast`.
     func liveSubscribers(of room: HubRoomID) -> [UInt32]

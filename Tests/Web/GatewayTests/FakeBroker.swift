@@ -374,6 +374,10 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
 
     func rewindRenewal(_ session: SessionID, _ room: RoomName, nextOffset: UInt64) { rewinds[session] = nextOffset }
 
+    var isInOutage = false
+    var renewing: [RoomName] = []
+    func roomsWithoutPosition(of session: SessionID) -> [RoomName] { renewing }
+
     func liveSubscribers(of room: HubRoomID) -> [UInt32] { rooms[Int(room)].live }
     func roomName(of room: HubRoomID) -> RoomName { rooms[Int(room)].name }
     func policy(of room: HubRoomID) -> NamespacePolicy { policy(for: rooms[Int(room)].name) }

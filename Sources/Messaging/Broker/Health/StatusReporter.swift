@@ -57,7 +57,7 @@ final class StatusReporter {
         let hadBeenDue = outage.hasBeenDue
         outage.note(standing, at: context.now, context.settings.outage)
         if outage.hasBeenDue, !hadBeenDue { context.output.events.append(.clientsStranded) }
-        if !outage.isOn { context.hub.endOutage() }
+        context.hub.isInOutage = outage.isOn
         let current: Set<PartitionID> = outage.isDue ? context.relays.unservedRoomPartitions : []
         guard current != unserved else { return }
         let change = HubMessage.outage(lost: current.subtracting(unserved), found: unserved.subtracting(current))

@@ -146,8 +146,9 @@ final class DeliveryClassChanges {
         awaitRenewals(in: change.name)
         registry[room].policy = context.subscriptionPolicy(for: change.name)
         guard registry[room].epoch != 0 else { return registrations.reset(change.name) }
-        let end = Position(epoch: registry[room].epoch, offset: registry[room].next - 1)
-        registrations.restart(change.name, EpochChange(newAfter: end))
+        var start = EpochChange(newAfter: Position(epoch: registry[room].epoch, offset: registry[room].next - 1))
+        start.followsBestEffort = true
+        registrations.restart(change.name, start)
     }
 
     /// Keeps the room stored for a while, even if its class changes back.

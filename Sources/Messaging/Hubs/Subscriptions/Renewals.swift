@@ -18,6 +18,12 @@ struct Renewals {
 
     func isExpected(from session: SessionID) -> Bool { renewals[session] != nil }
 
+    /// The rooms in which only this node knows where the client continues.
+    func roomsWithoutPosition(of session: SessionID) -> [RoomName] {
+        let rooms = renewals[session]?.filter(\.value.start.followsBestEffort).keys
+        return rooms?.sorted { $0.bytes.lexicographicallyPrecedes($1.bytes) } ?? []
+    }
+
     mutating func expect(_ session: SessionID, in room: RoomName, after change: EpochChange, now: Instant) {
         renewals[session, default: [:]][room] = Renewal(start: change, deadline: now + Renewals.timeout)
     }

@@ -68,10 +68,17 @@ final class SubscribeRequests {
     }
 
     private func accept(_ token: RequestToken, in room: HubRoomID, _ options: SubscribeOptions) -> PendingSubscribe {
-        // A client with a position of its own needs no other, and may move to another node.
-        if options.recover != nil { context.renewals.remove(token.session, in: registry[room].name) }
         var request = PendingSubscribe(token: token, room: room, options: options)
         request.options.renewed = context.renewals.begin(token.session, in: registry[room].name)
+        guard let renewed = request.options.renewed, options.recover != nil else { return request }
+        if renewed.followsBestEffort, options.ackWindow == nil, !options.isFolded {
+            // SDKs keep the position of an earlier time when the room was stored, and would get messages again.
+            request.options.recover = renewed.newAfter
+        } else {
+            // A client with a position of its own needs no other, and may move to another node.
+            context.renewals.remove(token.session, in: registry[room].name)
+            request.options.renewed = nil
+        }
         return request
     }
 

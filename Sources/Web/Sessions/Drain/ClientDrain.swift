@@ -47,7 +47,6 @@ final class ClientDrain {
         guard !session.phase.isLeaving, acceptsLoss || session.losesNothingByReconnecting,
             session.connection.beginLeaving() != nil
         else { return }
-        session.announceOutage()
         leaving.append((session, context.now + ClientDrain.strandedPatience))
     }
 

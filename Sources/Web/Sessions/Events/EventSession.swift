@@ -51,6 +51,7 @@ class EventSession: ClientSession, SessionProtocol {
             var membership = membership(name, for: UInt64(index), isServerSide: areServerSide)
             admit(&membership, by: grants[name])
             if isFolded { membership.isFolded = true }
+            membership.recovers = stamp.positions[index]?.epoch ?? 0 != 0
             join(membership, options(at: index))
         }
     }
@@ -86,6 +87,8 @@ class EventSession: ClientSession, SessionProtocol {
             let position = success.isStored ? Position(epoch: success.epoch, offset: success.offset) : nil
             if number != EventSession.givenNumber { stamp.set(Int(number), room: success.room, position: position) }
             announceGap(before: success, in: name)
+            // The room has stopped being stored while the client was away.
+            if membership.recovers, !success.isStored { announceUnrecoverable(name) }
             send {
                 EventEncoder.appendJoined(
                     room: name.bytes,
@@ -116,6 +119,7 @@ class EventSession: ClientSession, SessionProtocol {
         renewed.pending = UInt64(index)
         renewed.room = -1
         renewed.stay = .none
+        renewed.recovers = false
         join(renewed, options(at: index))
     }
 

@@ -331,6 +331,25 @@ import Testing
         scene.expect("started after 4 []")
     }
 
+    @Test(
+        "a position from an earlier time as a stored room only counts for a consumer",
+        arguments: [nil, 9] as [UInt32?]
+    )
+    func outdatedPosition(window: UInt32?) {
+        let scene = joined(at: 0, head: RoomHead(epoch: 5, first: 0, next: 3))
+        scene.head = RoomHead(epoch: 5, first: 1, next: 6)
+        scene.deliver(3..<5)
+        scene.hub.follow(stored)
+        scene.wait(milliseconds: 0)
+        scene.expect("broadcast 3; broadcast 4; resubscribe; unregister")
+        #expect(scene.hub.roomsWithoutPosition(of: scene.session) == [scene.room])
+        scene.subscribe(SubscribeOptions(recover: Position(epoch: 5, offset: 2), ackWindow: window))
+        scene.answerRead()
+        #expect(scene.takeOutput().hasSuffix(window == nil ? "recovered after 4 [5]" : "recovered after 2 [3, 4, 5]"))
+        scene.hub.receive(.roomReset(scene.room, EpochChange(newAfter: Position(epoch: 6, offset: 5))))
+        #expect(scene.hub.roomsWithoutPosition(of: scene.session).isEmpty)
+    }
+
     @Test("a client that is still resubscribing when the class changes back gets the stored messages")
     func changedBackDuringRenewal() {
         let scene = joined(at: 0, head: RoomHead(epoch: 5, first: 0, next: 3))

@@ -12,6 +12,7 @@ import Testing
 
     private func strand(_ node: Node, slot: UInt32 = 0, acceptsLoss: Bool = false) {
         let session = SessionID(slot: slot, generation: 1)
+        node.broker.isInOutage = true
         node.tell(.stranded(session, acceptsLoss: acceptsLoss), .stranded(session, acceptsLoss: acceptsLoss))
         node.run(seconds: 2)
     }
@@ -34,8 +35,27 @@ import Testing
         for room in ["a", "live:b"] where isSDK { client.ask("'subscribe':{'channel':'\(room)'}", "'subscribe':{") }
         _ = client.stream.takeText()
         strand(client.node)
-        let notice = isSDK ? "'channel':'live:b','gap':{…'cut_off'…shutdown" : "event: gap…'live:b'…'cut_off'…3001"
+        let notice =
+            isSDK ? "'channel':'live:b','gap':{…'unrecoverable'…shutdown" : "event: gap…'live:b'…'unrecoverable'…3001"
         client.gets(notice, without: #""a""#)
+    }
+
+    @Test("a node that stops only names its best-effort rooms in an outage", arguments: [true, false])
+    func stopping(isInOutage: Bool) {
+        let client = EdgePeer(.quiet())
+        client.ask("'subscribe':{'channel':'live:b'}", "'subscribe':{")
+        (client.node.broker.isInOutage, client.node.broker.renewing) = (isInOutage, [RoomName("renewing")])
+        for session in client.node.edge.sessions.all(where: { _ in true }) { session.connection.stop() }
+        let notices = "'renewing','gap'…" + (isInOutage ? "'live:b','gap'…" : "")
+        client.gets(notices + "shutdown", without: isInOutage ? nil : "live:b")
+    }
+
+    @Test("an event stream is told if it has a position in a room that is no longer stored", arguments: ["5-3", "0"])
+    func noLongerStored(id: String) {
+        let client = EdgePeer(.quiet(), "GET /sse?room=live:b", ["Last-Event-ID: \(id)"])
+        client.gets(id == "0" ? "joined" : "event: gap…'unrecoverable'…joined", without: id == "0" ? "gap" : nil)
+        client.node.cancelSubscriptions()
+        client.gets("joined", without: "gap")
     }
 
     @Test("a client that is told to resubscribe, but unsubscribes, leaves no position behind")
