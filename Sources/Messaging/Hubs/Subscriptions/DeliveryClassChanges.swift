@@ -124,6 +124,10 @@ final class DeliveryClassChanges {
     }
 
     private func apply(_ change: Change) {
+        // With many rooms, or a slow owner, clients may need several attempts to resubscribe.
+        if change.awaitsRenewals, context.renewals.isExpected(in: change.name) {
+            return pending.append(Change(name: change.name, due: context.now + .seconds(1), awaitsRenewals: true))
+        }
         // The room may have lost its subscribers, and perhaps got others.
         guard let room = registry.room(named: change.name) else { return finish(change) }
         if !registry[room].isStored, context.subscriptionPolicy(for: change.name).deliveryClass.isLogged {
@@ -151,7 +155,7 @@ final class DeliveryClassChanges {
         registrations.restart(change.name, start)
     }
 
-    /// Keeps the room stored for a while, even if its class changes back.
+    /// Keeps the room stored until its clients have resubscribed, even if its class changes back.
     private func awaitRenewals(in name: RoomName) {
         if !context.stores(name) { context.stillStored.insert(name) }
         pending.append(Change(name: name, due: context.now + overlap, awaitsRenewals: true))

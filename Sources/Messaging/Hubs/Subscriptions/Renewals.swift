@@ -14,9 +14,12 @@ struct Renewals {
     private static let timeout = Interval.seconds(60)
 
     private var renewals: [SessionID: [RoomName: Renewal]] = [:]
+    /// The number of renewals in each room.
+    private var counts: [RoomName: Int] = [:]
     private var nextSweep = Instant.zero
 
     func isExpected(from session: SessionID) -> Bool { renewals[session] != nil }
+    func isExpected(in room: RoomName) -> Bool { counts[room] != nil }
 
     /// The rooms in which only this node knows where the client continues.
     func roomsWithoutPosition(of session: SessionID) -> [RoomName] {
@@ -25,7 +28,8 @@ struct Renewals {
     }
 
     mutating func expect(_ session: SessionID, in room: RoomName, after change: EpochChange, now: Instant) {
-        renewals[session, default: [:]][room] = Renewal(start: change, deadline: now + Renewals.timeout)
+        let renewal = Renewal(start: change, deadline: now + Renewals.timeout)
+        if renewals[session, default: [:]].updateValue(renewal, forKey: room) == nil { counts[room, default: 0] += 1 }
     }
 
     mutating func rewind(_ session: SessionID, in room: RoomName, to next: UInt64) {
@@ -41,14 +45,21 @@ struct Renewals {
 
     mutating func remove(_ session: SessionID, in room: RoomName) {
         guard !renewals.isEmpty, renewals[session]?.removeValue(forKey: room) != nil else { return }
-        if renewals[session]?.isEmpty == true { forget(session) }
+        if renewals[session]?.isEmpty == true { renewals[session] = nil }
+        counts[room]? -= 1
+        if counts[room] == 0 { counts[room] = nil }
     }
 
-    mutating func forget(_ session: SessionID) { if !renewals.isEmpty { renewals[session] = nil } }
+    mutating func forget(_ session: SessionID) {
+        guard !renewals.isEmpty, let rooms = renewals[session] else { return }
+        for room in rooms.keys { remove(session, in: room) }
+    }
 
     mutating func expire(at now: Instant) {
         guard !renewals.isEmpty, now >= nextSweep else { return }
         nextSweep = now + .seconds(10)
-        renewals = renewals.mapValues { $0.filter { $0.value.deadline > now } }.filter { !$0.value.isEmpty }
+        for (session, rooms) in renewals {
+            for (room, renewal) in rooms where renewal.deadline <= now { remove(session, in: room) }
+        }
     }
 }

@@ -278,7 +278,7 @@ import Testing
         scene.expect("read 1000 from 1; started after 2 [3, 4] with trimmed gap 1...2")
     }
 
-    @Test("a renewal that fails can be retried, or reports that it is too late", arguments: [true, false])
+    @Test("a renewal that fails can be retried, even if the class has changed back", arguments: [true, false])
     func retriedRenewal(isStillStored: Bool) {
         let scene = joined(at: 0, head: RoomHead(epoch: 5, first: 0, next: 3))
         scene.head = RoomHead(epoch: 5, first: 1, next: 5)
@@ -290,12 +290,26 @@ import Testing
         if !isStillStored { scene.hub.follow(bestEffort) }
         scene.wait(milliseconds: 50_000)
         scene.subscribe()
-        if isStillStored { scene.answerRead() }
-        guard case .subscribed(_, _, .success(let result))? = scene.hub.directives.last else {
-            return #expect(Bool(false))
+        scene.answerRead()
+        scene.expect("read 1000 from 3; started after 2 [3, 4]")
+        scene.wait(milliseconds: 1000)
+        scene.expect(isStillStored ? "" : "look up")
+    }
+
+    @Test("a room stops waiting for a renewal when its client disconnects or takes too long", arguments: [true, false])
+    func abandonedRenewal(disconnects: Bool) throws {
+        let scene = joined(at: 0, head: RoomHead(epoch: 5, first: 0, next: 3))
+        for namespaces in [stored, bestEffort] {
+            scene.hub.follow(namespaces)
+            scene.wait(milliseconds: 0)
         }
-        #expect(result.publications.map(\.offset) == (isStillStored ? [3, 4] : []))
-        #expect(result.wasRecovering == !isStillStored)
+        if disconnects { scene.hub.closeSession(scene.session) }
+        for _ in 1...2 { scene.wait(milliseconds: disconnects ? 10_000 : 60_000) }
+        _ = scene.takeOutput()
+        let token = RequestToken(session: try #require(scene.hub.openSession()), command: 1)
+        scene.hub.subscribe(token, room: scene.room, options: SubscribeOptions())
+        scene.hub.receive(.registered(scene.room, head: scene.head, live: true))
+        scene.expect("started after 0 []; register")
     }
 
     @Test("a client stays on a cut-off node until its renewal has started, or it has left", arguments: 0...2)
