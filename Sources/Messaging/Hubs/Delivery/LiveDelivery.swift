@@ -36,7 +36,11 @@ final class LiveDelivery {
         guard epoch == 0 || registry[room].next > 0 else { return }
         guard registry[room].isStored, epoch != 0 else {
             registry.noteBroadcast(in: room)
-            for publication in publications { context.emit(.broadcast(room, publication)) }
+            for var publication in publications {
+                // A stored message keeps its id, although a best-effort subscription has no epoch to derive it from.
+                publication.formerEpoch = publication.originalEpoch(in: epoch)
+                context.emit(.broadcast(room, publication))
+            }
             for slot in registry[room].behind { offer(bestEffort: publications, to: slot, in: room) }
             if epoch != 0, let last = publications.last {
                 registry[room].epoch = epoch

@@ -61,7 +61,11 @@ struct SubscribeCommand: AsyncParsableCommand {
             case .subscribed(let position, let wasRecovering, let recovered):
                 let place = position.map { " after offset \($0.offset), epoch \(EpochText.of($0.epoch))" } ?? ""
                 note("subscribed to \(room)\(place)")
-                if wasRecovering, !recovered { warn("some earlier messages are no longer retained") }
+                guard wasRecovering, !recovered else { continue }
+                let isStored = position != nil
+                warn(
+                    isStored ? "some earlier messages are no longer retained" : "the room has no history to resume from"
+                )
             case .gap(_, 0, let reason): warn("some messages may be lost here: \(reason)")
             case .gap(let first, let last, let reason): warn("offsets \(first)...\(last) are lost here: \(reason)")
             case .dropped(let number): warn("\(number) messages were dropped: this reader is too slow")

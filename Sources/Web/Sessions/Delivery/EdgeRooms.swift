@@ -99,7 +99,7 @@ struct EncodedPublication {
         self.room = room
         self.record = record
         var id: [UInt8] = []
-        let isStored = record.isStored && publication.offset > 0
+        let isStored = record.isStored && publication.offset > 0 || publication.formerEpoch != 0
         ids.append(
             epoch: publication.originalEpoch(in: record.epoch),
             offset: publication.offset,

@@ -18,6 +18,8 @@ struct EventPositions: Equatable {
 
     /// In the order of the rooms.
     private var entries: [Entry]
+    /// The client has an id with a position in a room that is no longer stored.
+    private var hasOutdatedID = false
 
     /// Returns nil if the id is malformed, or does not say which of the rooms it is for.
     ///
@@ -55,9 +57,13 @@ struct EventPositions: Equatable {
 
     subscript(index: Int) -> Position? { entries[index].position }
 
+    /// False if the client starts at the beginning or the end of the room.
+    func isResuming(_ index: Int) -> Bool { entries[index].position?.epoch ?? 0 != 0 }
+
     func index(of room: HubRoomID) -> Int? { entries.firstIndex { $0.room == room } }
 
     mutating func set(_ index: Int, room: HubRoomID, position: Position?) {
+        if position == nil, isResuming(index) { hasOutdatedID = true }
         entries[index].room = room
         entries[index].position = position
     }
@@ -71,7 +77,7 @@ struct EventPositions: Equatable {
         return true
     }
 
-    /// Appends the `id` line of an event, unless no room has a position.
+    /// Appends the `id` line of an event. If no room has a position, that is only needed to clear an outdated id.
     func appendID(to out: inout [UInt8]) {
         var isFirst = true
         for entry in entries {
@@ -84,6 +90,6 @@ struct EventPositions: Equatable {
             }
             PositionText.append(position, to: &out)
         }
-        if !isFirst { out.append(UInt8(ascii: "\n")) }
+        if !isFirst || hasOutdatedID { out += (isFirst ? "id: \n" : "\n").utf8 }
     }
 }

@@ -51,7 +51,7 @@ class EventSession: ClientSession, SessionProtocol {
             var membership = membership(name, for: UInt64(index), isServerSide: areServerSide)
             admit(&membership, by: grants[name])
             if isFolded { membership.isFolded = true }
-            membership.recovers = stamp.positions[index]?.epoch ?? 0 != 0
+            membership.recovers = stamp.positions.isResuming(index)
             join(membership, options(at: index))
         }
     }

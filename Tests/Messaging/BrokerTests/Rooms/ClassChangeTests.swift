@@ -353,6 +353,7 @@ import Testing
         let scene = joined(at: 0, head: RoomHead(epoch: 5, first: 0, next: 3))
         scene.head = RoomHead(epoch: 5, first: 1, next: 6)
         scene.deliver(3..<5)
+        for case .broadcast(_, let message) in scene.hub.directives { #expect(message.originalEpoch(in: 0) == 5) }
         scene.hub.follow(stored)
         scene.wait(milliseconds: 0)
         scene.expect("broadcast 3; broadcast 4; resubscribe; unregister")

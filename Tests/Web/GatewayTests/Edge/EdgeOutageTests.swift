@@ -53,9 +53,25 @@ import Testing
     @Test("an event stream is told if it has a position in a room that is no longer stored", arguments: ["5-3", "0"])
     func noLongerStored(id: String) {
         let client = EdgePeer(.quiet(), "GET /sse?room=live:b", ["Last-Event-ID: \(id)"])
-        client.gets(id == "0" ? "joined" : "event: gap…'unrecoverable'…joined", without: id == "0" ? "gap" : nil)
+        if id == "0" {
+            let text = client.stream.takeText()
+            #expect(text.contains("joined") && !text.contains("gap") && !text.contains("id: "))
+        } else {
+            client.gets("id: \n…event: gap…'unrecoverable'…joined")
+        }
         client.node.cancelSubscriptions()
         client.gets("joined", without: "gap")
+    }
+
+    @Test("a stored message has its own id in a best-effort subscription too")
+    func storedID() throws {
+        let client = EdgePeer(.quiet())
+        client.ask("'subscribe':{'channel':'live:b'}", "'subscribe':{")
+        var message = client.node.message("1", at: 7)
+        message.formerEpoch = 0xabc
+        let room = try #require(client.node.broker.rooms.firstIndex { $0.name == RoomName("live:b") })
+        client.node.tell(.broadcast(HubRoomID(room), message))
+        client.gets("abc-7'", without: "offset")
     }
 
     @Test("a client that is told to resubscribe, but unsubscribes, leaves no position behind")
