@@ -7,6 +7,9 @@ import Rooms
 ///
 /// For a single room, the id is a `PositionText`. For several, it is a list of `tag:position`, where the tag is a hash
 /// of the room's name, so that an id stays valid if the client adds, removes or reorders rooms.
+///
+/// If the last room with a position stops being stored, the client keeps that position in case the room is stored
+/// again. A trailing comma then says that the client knows of the change.
 struct EventPositions: Equatable {
     private struct Entry: Equatable {
         /// Nil for the only room of a URL.
@@ -14,12 +17,23 @@ struct EventPositions: Equatable {
         /// -1 unless the session is in the room.
         var room: HubRoomID = -1
         var position: Position?
+
+        func append(to out: inout [UInt8]) {
+            guard let position else { return }
+            if let tag {
+                EpochText.append(tag, to: &out)
+                out.append(UInt8(ascii: ":"))
+            }
+            PositionText.append(position, to: &out)
+        }
     }
 
     /// In the order of the rooms.
     private var entries: [Entry]
-    /// The client has an id with a position in a room that is no longer stored.
-    private var hasOutdatedID = false
+    /// The last room that has stopped being stored, with the position that it had.
+    private var former: Entry?
+    /// The client's id has a trailing comma.
+    let knowsOfChange: Bool
 
     /// Returns nil if the id is malformed, or does not say which of the rooms it is for.
     ///
@@ -27,6 +41,7 @@ struct EventPositions: Equatable {
     ///   - areNamed: the URL names the rooms, so they are the same after a reconnect.
     ///   - id: empty to start with the next message, and "0" to start with the oldest one.
     init?(_ rooms: [RoomName], areNamed: Bool, after id: ArraySlice<UInt8>) {
+        knowsOfChange = id.last == UInt8(ascii: ",")
         let isSingle = areNamed && rooms.count == 1
         let tags = rooms.map { UInt64(CRC32C.checksum(Array($0.bytes))) }
         let start = id.elementsEqual("0".utf8) ? Position(epoch: 0, offset: 0) : nil
@@ -63,7 +78,7 @@ struct EventPositions: Equatable {
     func index(of room: HubRoomID) -> Int? { entries.firstIndex { $0.room == room } }
 
     mutating func set(_ index: Int, room: HubRoomID, position: Position?) {
-        if position == nil, isResuming(index) { hasOutdatedID = true }
+        if position == nil, isResuming(index) { former = entries[index] }
         entries[index].room = room
         entries[index].position = position
     }
@@ -77,19 +92,20 @@ struct EventPositions: Equatable {
         return true
     }
 
-    /// Appends the `id` line of an event. If no room has a position, that is only needed to clear an outdated id.
+    /// Appends the `id` line of an event, unless no room has had a position.
     func appendID(to out: inout [UInt8]) {
         var isFirst = true
-        for entry in entries {
-            guard let position = entry.position else { continue }
+        for entry in entries where entry.position != nil {
             out += (isFirst ? "id: " : ",").utf8
             isFirst = false
-            if let tag = entry.tag {
-                EpochText.append(tag, to: &out)
-                out.append(UInt8(ascii: ":"))
-            }
-            PositionText.append(position, to: &out)
+            entry.append(to: &out)
         }
-        if !isFirst || hasOutdatedID { out += (isFirst ? "id: \n" : "\n").utf8 }
+        if !isFirst {
+            out.append(UInt8(ascii: "\n"))
+        } else if let former {
+            out += "id: ".utf8
+            former.append(to: &out)
+            out += ",\n".utf8
+        }
     }
 }

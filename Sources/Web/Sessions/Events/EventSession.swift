@@ -51,7 +51,7 @@ class EventSession: ClientSession, SessionProtocol {
             var membership = membership(name, for: UInt64(index), isServerSide: areServerSide)
             admit(&membership, by: grants[name])
             if isFolded { membership.isFolded = true }
-            membership.recovers = stamp.positions.isResuming(index)
+            membership.recovers = stamp.positions.isResuming(index) && !stamp.positions.knowsOfChange
             join(membership, options(at: index))
         }
     }

@@ -57,10 +57,13 @@ import Testing
             let text = client.stream.takeText()
             #expect(text.contains("joined") && !text.contains("gap") && !text.contains("id: "))
         } else {
-            client.gets("id: \n…event: gap…'unrecoverable'…joined")
+            client.gets("id: 0000000000000005_0000000000000003,\n…event: gap…'unrecoverable'…joined")
         }
         client.node.cancelSubscriptions()
         client.gets("joined", without: "gap")
+        let known = ["Last-Event-ID: 5_0000000000000003,"]
+        EdgePeer(client.node, "GET /sse?room=live:b", known).gets("joined", without: "gap")
+        EdgePeer(client.node, "GET /sse?room=a", known).gets("event: gap…'epoch'…joined")
     }
 
     @Test("a stored message has its own id in a best-effort subscription too")
