@@ -163,6 +163,8 @@ final class Revoker: Client {
         node.brokers[0].awaitMembers(withRecords: revision) { [unowned self, unowned node] spread in
             // A node that has restarted has older records until it has read its log.
             guard spread.isListComplete, lives == node.cluster.nodes.map(\.life) else { return }
+            // A restored majority can take back records that a running node has confirmed.
+            guard !simulation.mayHaveLostWrites else { return }
             let members = node.brokers[0].control.members.filter { !spread.unreached.contains($0.name) }
             for other in node.cluster.nodes
             where other !== node && other.isRunning && members.contains(where: { $0.id == other.id }) {
