@@ -32,6 +32,8 @@ package final class Backplane {
     private let scan: ExpiryScan
     private let calls: CallChannel
     private var nextSweep = Instant.zero
+    /// A fatal error has left its command unanswered, so later replies would be matched to the wrong commands.
+    private var isDisconnecting = false
 
     package init(settings: BackplaneSettings, now: Instant, wall: Timestamp) {
         context = BackplaneContext(settings: settings, now: now, wall: wall)
@@ -128,6 +130,7 @@ package final class Backplane {
     ///   - server: the server's address.
     ///   - witness: the history that the previous server reports, if the server has changed and the old one responds.
     package func onConnected(server: String = "", witness: ServerHistory? = nil) {
+        isDisconnecting = false
         scan.onConnected()
         linkMonitor.onConnected()
         calls.subscribe()
@@ -320,7 +323,11 @@ package final class Backplane {
 
     /// Handles the reply to the oldest command in flight on a dedicated connection.
     package func onReply(_ connection: BackplaneConnection, _ value: RESPValue) {
-        if let error = value.errorText, Backplane.isFatal(error) { return context.disconnect(error) }
+        guard !isDisconnecting else { return }
+        if let error = value.errorText, Backplane.isFatal(error) {
+            isDisconnecting = true
+            return context.disconnect(error)
+        }
         switch connection {
         case .publisher:
             switch context.takePublisherPurpose() {

@@ -108,6 +108,15 @@ extension Scene {
         }
     }
 
+    @Test("after a fatal error, the next reply does not acknowledge the refused message")
+    func replyAfterFatalError() {
+        let scene = Scene.joined()
+        for number: UInt64 in 1...2 { scene.core.receive(publish("r", number)) }
+        scene.core.onReply(.publisher, .error("READONLY x"))
+        scene.core.onReply(.publisher, text("50-3"))
+        #expect(scene.disconnects() == ["READONLY x"] && scene.hubMessages().isEmpty)
+    }
+
     @Test("messages are counted by what becomes of them, and repeated events are limited")
     func counters() {
         let scene = Scene.joined()
