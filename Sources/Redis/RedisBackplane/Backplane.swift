@@ -226,6 +226,11 @@ package final class Backplane {
         pubSub.listen(hub: hub, to: room)
     }
 
+    /// The slot's keys are migrating from another master, or have done so.
+    func noteMigration(of slot: Int, from source: Backplane) {
+        if source.context.isUp { history.noteMigration(of: slot, from: source.history.id) }
+    }
+
     func use(localTag: String?) { context.localTag = localTag }
 
     func setImporting(_ room: RoomName, _ isImporting: Bool) {

@@ -291,20 +291,21 @@ import Testing
         // Offsets that were acknowledged on the old server are carried over to the new one.
         #expect(node.history(from: 1, consumer: "slow")?.cursor == 3)
         #expect(node.history(from: 1, consumer: "quick")?.cursor == 7)
-        #expect(node.history(from: 1, consumer: "quick")?.isCursorOfFormerEpoch == false)
+        #expect(node.history(from: 1, consumer: "slow")?.isCursorOfFormerEpoch == true, "it will never get the old 8")
         #expect(
             replica("XGROUP SETID chat_system:stream:r consumer:quick \(node.acknowledged[0].epoch)-7") == .simple("OK")
         )
         let cut = node.history(from: 1, consumer: "quick")
         #expect(cut?.cursor == 7 && cut?.isCursorOfFormerEpoch == true, "it saw a different message 8")
         acknowledge("slow", 8)
-        #expect(node.history(from: 1, consumer: "slow")?.cursor == 8)
+        let moved = node.history(from: 1, consumer: "slow")
+        #expect(moved?.cursor == 8 && moved?.isCursorOfFormerEpoch == false)
         // The same holds after another failover.
         let third = replica.replica("a third process")
         third.promote("h3")
         node.connect(third)
         let again = node.history(from: 2, consumer: "slow")
-        #expect(again?.cursor == 8 && again?.isCursorOfFormerEpoch == false)
+        #expect(again?.cursor == 8 && again?.isCursorOfFormerEpoch == true)
         #expect(again?.publications.map(\.offset) == Array(2...8))
     }
 

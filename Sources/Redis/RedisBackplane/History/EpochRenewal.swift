@@ -137,6 +137,13 @@ struct EpochRenewal {
                 commands.append(group("DESTROY", former(epoch)))
             }
             if kept > 0 { commands.append(group("CREATE", former(old.current), old.current.groupID)) }
+            // A migration spares the consumers a gap. It still starts an epoch, because a failover of this master can
+            // undo the renewal, and the stream must then not reuse the ids of the lost messages.
+            let hasMoved = stream.history.map { history.hasImported(Array(key.bytes), from: $0) } ?? false
+            if hasMoved, !isTruncated(stream, room: room) {
+                commands.append(group("DESTROY", StreamPosition.movesGroup))
+                commands.append(group("CREATE", StreamPosition.movesGroup, StreamID(stream.intactEpoch, number)))
+            }
         }
         if !history.id.isEmpty, stream.history != history.id || epoch != old.current {
             if let known = stream.history { commands.append(group("DESTROY", StreamPosition.historyGroups + known)) }

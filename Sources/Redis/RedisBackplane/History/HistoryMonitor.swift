@@ -17,6 +17,9 @@ final class HistoryMonitor {
     private var latest: (history: ServerHistory, server: String)?
     /// The ids of earlier histories that the current one continues without data loss.
     private var continued: Set<String> = []
+    /// By slot, the history of the master from which its keys have migrated to this one.
+    private var sources: [Int: String] = [:]
+    private var wasReplica = false
     private var server = ""
     /// What the previous server reports about its own history.
     private var witness: ServerHistory?
@@ -32,6 +35,14 @@ final class HistoryMonitor {
 
     /// Whether the server is assumed to have every write that was acknowledged in the history `other`.
     func trusts(_ other: String) -> Bool { id.isEmpty || other == id || continued.contains(other) }
+
+    func noteMigration(of slot: Int, from source: String) { sources[slot] = source }
+
+    /// Whether `key` has come from the history `other` by resharding. A former replica cannot vouch for that: it may
+    /// have taken over from `other`, or from a master that had imported the key and written to it.
+    func hasImported(_ key: [UInt8], from other: String) -> Bool {
+        !wasReplica && sources[Int(HashSlot.slot(of: key))] == other
+    }
 
     func onConnected(to server: String, witness: ServerHistory?) {
         self.server = server
@@ -91,7 +102,9 @@ final class HistoryMonitor {
             continued.insert(latest.history.id)
         } else {
             continued.removeAll()
+            if latest != nil { sources.removeAll() }
         }
+        if !history.former.isEmpty { wasReplica = true }
         latest = (history, server)
         isKnown = true
     }

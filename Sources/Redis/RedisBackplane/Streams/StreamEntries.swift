@@ -53,6 +53,8 @@ package enum StreamPosition {
     package static let formerGroups = "epoch:"
     /// The prefix of the group that names the server's history to which the epoch belongs.
     package static let historyGroups = "history:"
+    /// The group whose last-delivered id has two epochs, between which the room has only moved to other masters.
+    package static let movesGroup = "moves"
 
     /// Returns the id of an offset. Offset 0 gives the largest id before the first one of the epoch.
     package static func id(_ position: Position) -> StreamID {
@@ -82,6 +84,8 @@ package struct StreamHead: Equatable, Sendable {
     package let lineage: StreamLineage
     /// The server's history in which the epoch began. Nil if it is unknown.
     package let history: String?
+    /// The oldest epoch since which no message can have been lost.
+    let intactEpoch: UInt64
     /// The last generated id, even if no entry has it any more.
     package let last: StreamID
     /// The last entry. Nil if the stream is empty.
@@ -105,12 +109,15 @@ package struct StreamHead: Equatable, Sendable {
         var current: StreamLineage.Epoch?
         var former: [StreamLineage.Epoch] = []
         var history: String?
+        var moves = StreamID(0, 0)
         for row in rows {
             guard let name = row.member("name")?.bytes, let id = row.member("last-delivered-id").flatMap(StreamID.init)
             else { continue }
             let epoch = StreamLineage.Epoch(id.milliseconds, start: id.sequence)
             if name == Array(StreamPosition.epochGroup.utf8) {
                 current = epoch
+            } else if name == Array(StreamPosition.movesGroup.utf8) {
+                moves = id
             } else if name.starts(with: StreamPosition.formerGroups.utf8) {
                 former.append(epoch)
             } else if name.starts(with: StreamPosition.historyGroups.utf8) {
@@ -132,6 +139,7 @@ package struct StreamHead: Equatable, Sendable {
         head = RoomHead(epoch: current.number, first: first, next: next)
         self.lineage = lineage
         self.history = history
+        intactEpoch = moves.sequence == current.number ? moves.milliseconds : current.number
         self.last = last
         newest = stream.member("last-entry").flatMap(StreamEntry.init).map { ($0.id, $0.publication.timestamp) }
     }
@@ -140,8 +148,8 @@ package struct StreamHead: Equatable, Sendable {
 
     package typealias Cursor = (consumer: [UInt8], offset: UInt64, isOfFormerEpoch: Bool)
 
-    /// The last offset that each named consumer has acknowledged. With `isOfFormerEpoch`, messages may be missing,
-    /// because the cursor belongs to another numbering, or to messages that were lost.
+    /// The last offset that each named consumer has acknowledged. With `isOfFormerEpoch`, messages may be missing:
+    /// a server that loses messages loses their acknowledgements too, so the offset cannot tell.
     package var cursors: [Cursor] { cursorIDs.map(cursor) }
 
     package func cursor(of consumer: [UInt8]) -> (offset: UInt64, isOfFormerEpoch: Bool)? {
@@ -158,7 +166,7 @@ package struct StreamHead: Equatable, Sendable {
 
     private func cursor(_ row: (consumer: [UInt8], id: StreamID)) -> Cursor {
         guard let resolved = lineage.resolveCursor(at: row.id) else { return (row.consumer, head.first - 1, true) }
-        return (row.consumer, resolved.offset, resolved.isTruncated)
+        return (row.consumer, resolved.offset, row.id < StreamPosition.id(Position(epoch: intactEpoch, offset: 0)))
     }
 }
 

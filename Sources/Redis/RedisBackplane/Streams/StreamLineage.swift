@@ -73,13 +73,12 @@ package struct StreamLineage: Equatable, Sendable {
     }
 
     /// Returns the offset that a cursor at `id` has reached. `isTruncated` means that its consumer has seen messages
-    /// that were lost, or that no message of its epoch has survived. Returns nil if the cursor belongs to another
-    /// numbering.
+    /// that were lost. Returns nil if the cursor belongs to another numbering.
     package func resolveCursor(at id: StreamID) -> (offset: UInt64, isTruncated: Bool)? {
         for (index, epoch) in epochs.enumerated() {
             guard let offset = StreamPosition.offset(id, epoch: epoch.number) else { continue }
             let end = index + 1 < epochs.count ? epochs[index + 1].start : .max
-            return (min(offset, end), offset > end || end == 0)
+            return (min(offset, end), offset > end)
         }
         return nil
     }
