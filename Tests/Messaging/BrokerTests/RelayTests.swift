@@ -143,6 +143,33 @@ import Testing
         expectSame(answer(epoch: 6), "fetch roomReset resumed")
     }
 
+    @Test(arguments: [(0, 1), (2, 3), (3, 4), (4, 4)] as [(UInt64, UInt64)])
+    func `in a new epoch, a best-effort room gets only the messages that it has not had`(
+        survivors: UInt64,
+        next: UInt64
+    ) {
+        let relay = RoomRelay(partition: partition, context: context)
+        let room = RoomName("be:a")
+        var requests: [FetchRequest] {
+            context.output.peers.compactMap { if case .fetch(let request) = $0.message { request } else { nil } }
+        }
+        relay.note(two, term: 1)
+        relay.register(room, hub: 1, count: 1)
+        for head in [RoomHead(epoch: 5, first: 1, next: 4), RoomHead(epoch: 6, first: 1, next: 9)] {
+            relay.receive(room, head.epoch, [], from: two)
+            var reply = FetchReply(
+                partition: partition,
+                token: requests.last?.token ?? 0,
+                room: room,
+                status: .ok,
+                head: head
+            )
+            reply.lineage.close(at: Position(epoch: 5, offset: survivors))
+            relay.receive(reply, from: two)
+        }
+        expectSame(requests.last?.from, next)
+    }
+
     @Test func `reads are bounded, repeated and given up on time, and later cursors do not delay the first`() {
         let relay = RoomRelay(partition: partition, context: context)
         relay.note(two, term: 1)

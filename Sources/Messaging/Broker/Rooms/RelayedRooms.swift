@@ -246,12 +246,14 @@ final class RelayedRooms {
             // A best-effort room has a new epoch. Only hubs in which it is still stored heed the `resetNotice`.
             //
             // The owner may already store the room's messages, if it has learned of a new delivery class before this
-            // node. Registering again from the first offset delivers those messages.
+            // node. Registering again delivers those messages, but not those from before the room's subscriptions.
+            let seen = reply.lineage.offset(of: Position(epoch: room.epoch, offset: room.next - 1))
+            let next = max(reply.head.first, seen + 1)
             rooms[name]?.epoch = reply.head.epoch
-            rooms[name]?.next = reply.head.first
+            rooms[name]?.next = next
             notify(resetNotice(for: room, reply), hubs: room.hubs)
-            notify(.resumed(name, epoch: reply.head.epoch, next: reply.head.first), hubs: room.hubs)
-            if reply.head.first < reply.head.next { return register(name) }
+            notify(.resumed(name, epoch: reply.head.epoch, next: next), hubs: room.hubs)
+            if next < reply.head.next { return register(name) }
         } else if room.epoch == 0 || room.epoch != reply.head.epoch {
             // This is the first answer for the room, or a stored room has a new epoch. Continue at the room's end.
             rooms[name]?.epoch = reply.head.epoch

@@ -31,6 +31,9 @@ package struct EpochLineage: Equatable, Sendable {
         ends.contains { $0.epoch == last.epoch || $0.offset == last.offset || last.offset == 0 }
     }
 
+    /// The offset after which all messages are new to a reader that has got as far as `last`, in a former epoch.
+    package func offset(of last: Position) -> UInt64 { leads(from: last) ? min(last.offset, end(of: last.epoch)) : 0 }
+
     /// Marks the messages that were published in a former epoch.
     package func mark(_ publications: inout [Publication]) {
         for index in publications.indices {
