@@ -70,6 +70,7 @@ package final class Hub {
     private let subscribes: SubscribeRequests
     private let registrations: RoomRegistrations
     private let classChanges: DeliveryClassChanges
+    private var caughtUpAt = Instant.zero
 
     package init(settings: HubSettings, now: Instant) {
         budget = WorkBudget(limit: settings.workLimit)
@@ -136,6 +137,7 @@ package final class Hub {
             router: router,
             registrations: registrations
         )
+        subscribes.hasMissedMessages = { [unowned self] in classChanges.recover($0, after: $1) }
         router.onRefusal = { [unowned self] in receive($0) }
         if settings.overloadDelay > .zero { shedder.follow(settings.namespaces) }
     }
@@ -275,7 +277,7 @@ package final class Hub {
         case .resumed(let room, let epoch, let next):
             if !classChanges.recover(room, epoch: epoch, upTo: next) { delivery.resume(room, epoch: epoch, next: next) }
         case .roomReset(let room, let change): registrations.restart(room, change)
-        case .stored(let room, let time): classChanges.recover(room, storedAt: time)
+        case .stored(let room, let last): classChanges.recover(room, upTo: last)
         case .outage(let lost, let found): stranded.note(lost: lost, found: found)
         case .counted(let token): if !subscribes.startCounted(number: token) { patterns.confirm(token) }
         case .cursorsSaved(let token): acknowledgements.noteSaved(token)
@@ -318,9 +320,15 @@ package final class Hub {
         didSet { if !isInOutage { stranded.endOutage() } }
     }
 
+    /// The node is back from a pause or an outage. It takes a while to learn what has happened in its rooms.
+    package func noteReturn() { caughtUpAt = context.requestDeadline }
+
+    /// Whether best-effort rooms may have become stored without this node's knowledge.
+    package var mayBeOutOfDate: Bool { isInOutage || context.now < caughtUpAt }
+
     /// The rooms that have become stored, and in which the session has yet to get a position.
     package func roomsWithoutPosition(of session: SessionID) -> [RoomName] {
-        context.renewals.roomsWithoutPosition(of: session)
+        classChanges.roomsWithoutPosition(of: session)
     }
 
     package var sessionCount: Int { registry.openSessions }

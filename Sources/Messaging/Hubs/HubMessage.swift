@@ -16,8 +16,8 @@ package enum HubMessage: Sendable {
     case resumed(RoomName, epoch: UInt64, next: UInt64)
     /// The room's history has restarted in a new epoch.
     case roomReset(RoomName, EpochChange)
-    /// In Redis mode: a room that is registered as best-effort has stored messages, the last one from this time.
-    case stored(RoomName, at: Timestamp)
+    /// In Redis mode: the last stored message of a best-effort room, or zeros if it has none.
+    case stored(RoomName, last: Position)
     /// During an `Outage`: the node cannot serve the partitions in `lost`. That no longer holds for those in `found`.
     case outage(lost: Set<PartitionID>, found: Set<PartitionID>)
     case counted(token: UInt64)

@@ -117,8 +117,10 @@ final class SessionRegistry {
         let name: RoomName
         var policy: NamespacePolicy
         let partition: PartitionID
-        /// When the room got its first subscriber, or last stopped being stored for its subscribers.
-        var addedAt: Timestamp
+        /// Only used while the room is best-effort, and has no epoch.
+        var origin: RoomOrigin
+        /// When a stored room was registered, or got its last message.
+        var advancedAt = Instant.zero
         /// The room's live position is known.
         var isLive = false
         var epoch: UInt64 = 0
@@ -146,7 +148,7 @@ final class SessionRegistry {
             self.name = name
             self.policy = policy
             self.partition = partition
-            self.addedAt = addedAt
+            origin = .time(addedAt)
         }
 
         var isStored: Bool { policy.deliveryClass.isLogged }

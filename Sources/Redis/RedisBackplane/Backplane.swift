@@ -20,6 +20,7 @@ package final class Backplane {
     private let shardSubscriptions: ShardSubscriptions
     private let pubSub: PubSubRooms
     private let missed: MissedMessageScan
+    private let streamEnds: StreamEndLookup
     private let history: HistoryMonitor
     private let renewal: EpochRenewal
     private let streams: StreamRegistry
@@ -43,6 +44,7 @@ package final class Backplane {
         shardSubscriptions = ShardSubscriptions(context)
         pubSub = PubSubRooms(context, probeChannel: linkMonitor.probeChannel, shardSubscriptions: shardSubscriptions)
         missed = MissedMessageScan(context, pubSub: pubSub)
+        streamEnds = StreamEndLookup(context, pubSub: pubSub, scan: missed)
         history = HistoryMonitor(context)
         renewal = EpochRenewal(context, history: history)
         streams = StreamRegistry(context)
@@ -87,6 +89,7 @@ package final class Backplane {
         linkMonitor.tick()
         pubSub.tick()
         missed.tick()
+        streamEnds.advance()
         shardSubscriptions.tick()
         if context.isUp {
             linkMonitor.probeIfDue()
@@ -146,6 +149,7 @@ package final class Backplane {
         peers.onRestored()
         pubSub.flush()
         missed.start()
+        streamEnds.forgetDenial()
         streams.reopenAll()
     }
 
@@ -159,6 +163,7 @@ package final class Backplane {
         shardSubscriptions.onLinkLost()
         history.onLinkLost()
         pubSub.confirmAllRegistrations()
+        streamEnds.advance()
     }
 
     /// A new master is known, so the next connection attempt need not wait.
@@ -179,7 +184,7 @@ package final class Backplane {
             if isStoredForHub || settings.stores(room) {
                 readers.register(hub: hub, for: room)
             } else {
-                pubSub.register(hub: hub, for: room)
+                streamEnds.register(hub: hub, for: room)
             }
         case .unregister(let hub, _, let room, _):
             // The room may have had another class when it was registered.
@@ -212,6 +217,7 @@ package final class Backplane {
     func follow(_ namespaces: NamespaceTable) {
         context.follow(namespaces)
         missed.start()
+        streamEnds.forgetDenial()
     }
 
     /// The hubs that subscribe to each stream.
@@ -385,6 +391,7 @@ package final class Backplane {
         case .expired(let rooms): retention.onPage(ofFirst: rooms, values)
         case .scan(let step): scan.onReply(to: step, values)
         case .newest(let rooms): missed.onNewestEntries(of: rooms, values)
+        case .streamEnds: streamEnds.onReply(values)
         case .cursors(let rooms): cursors.onReply(for: rooms, values)
         case .channelListing: peers.onChannelsListed(values?.first)
         case .registration:

@@ -159,8 +159,15 @@ final class BackplaneContext {
 
     // MARK: Replies
 
-    /// Ignores the scan, which may take long and changes no messages or cursors.
-    var hasPoolRequests: Bool { poolRequests.values.contains { if case .scan = $0 { false } else { true } } }
+    /// Ignores the reads that may go on for long, and change no messages or cursors.
+    var hasPoolRequests: Bool {
+        poolRequests.values.contains {
+            switch $0 {
+            case .scan, .newest, .streamEnds: false
+            default: true
+            }
+        }
+    }
 
     func poolPurpose(of id: UInt64) -> PoolPurpose? { poolRequests[id] }
     func takePoolPurpose(of id: UInt64) -> PoolPurpose? { poolRequests.removeValue(forKey: id) }
@@ -216,6 +223,8 @@ enum PoolPurpose {
     case scan(ExpiryScan.Step)
     /// Reads the newest stored message of each of these best-effort rooms.
     case newest([RoomName])
+    /// The same for the rooms that hubs are registering.
+    case streamEnds
     case cursors([RoomName])
     case registration
     case channelListing

@@ -152,12 +152,13 @@ extension ClientSession {
         resumesByPosition && !(membership.isServerSide && membership.hasToken)
     }
 
-    /// Tells a client that is sent to another node in which rooms it may have missed messages that it will not get
-    /// there. In an outage, that includes best-effort rooms, because one may have become stored meanwhile.
+    /// Tells a client that has to reconnect in which rooms it may have missed messages that it will not get
+    /// then. In an outage, that includes best-effort rooms, because one may have become stored meanwhile.
     final func announceUnrecoverableRooms() {
-        for room in edge.broker.roomsWithoutPosition(of: id) { announceUnrecoverable(room) }
-        guard edge.broker.isInOutage else { return }
-        for membership in memberships where membership.room >= 0 {
+        let known = edge.broker.roomsWithoutPosition(of: id)
+        for room in known { announceUnrecoverable(room) }
+        guard edge.broker.mayBeOutOfDate else { return }
+        for membership in memberships where membership.room >= 0 && !known.contains(membership.name) {
             let isStored = edge.dispatcher.record(of: membership.room).isStored
             if !isStored || !resumes(membership) { announceUnrecoverable(membership.name) }
         }

@@ -592,7 +592,7 @@ class ClientSession: SessionDefaults {
         }
         let ofMove: ReconnectCause = edge.isDraining ? .deploy : .broker
         depart(code: disconnect.code, reason: disconnect.reason, phase.isLeaving ? ofMove : ReconnectCause(disconnect))
-        if disconnect == farewell { announceUnrecoverableRooms() }
+        if disconnect.reconnects { announceUnrecoverableRooms() }
         let reason = willClose(disconnect)
         finish(with: form.framing.trailer(for: reason), code: reason.code, waitsForPeer: waitsForPeer)
     }

@@ -11,8 +11,8 @@ package protocol SessionBroker: AnyObject {
     var knowsCluster: Bool { get }
     /// See `Hub.defersInputAfter`.
     var defersInputAfter: Instant { get }
-    /// The node is cut off from its cluster, or was so recently that it may not have caught up.
-    var isInOutage: Bool { get }
+    /// The node is cut off from its cluster, or was cut off or paused so recently that it may not have caught up.
+    var mayBeOutOfDate: Bool { get }
     /// Returns nil at the shard's limit.
     func openSession() -> SessionID?
     func closeSession(_ session: SessionID)

@@ -31,7 +31,7 @@ import Testing
         scene.replyWithHistory()
         #expect(scene.core.link.phase == .up)
         for room in ["best:a", "ws_broadcast"] {
-            scene.core.receive(.register(hub: 1, partition, RoomName(room), count: 1))
+            scene.join(room)
             scene.core.receive(.announce(partition, RoomName(room), body: body(#"{"x":1}"#)))
         }
         #expect(payloads(scene.hubMessages()).isEmpty, "not before Redis delivers it")
@@ -50,7 +50,7 @@ import Testing
     func fallback() {
         let scene = Scene { $0.retryAttempts = 1 }
         scene.connect()
-        scene.core.receive(.register(hub: 1, partition, RoomName("best:a"), count: 1))
+        scene.join("best:a")
         _ = scene.hubMessages()
         scene.core.onLinkLost("reset")
         #expect(scene.events() == [.lost("reset")])
@@ -81,12 +81,12 @@ import Testing
     func channels() {
         let scene = Scene { $0.usesPattern = false }
         scene.connect()
-        scene.core.receive(.register(hub: 1, partition, RoomName("best:a"), count: 1))
+        scene.join("best:a")
         #expect(scene.sent(.subscriber) == ["SUBSCRIBE chat_system:best:a"])
         #expect(scene.hubMessages().isEmpty)
         scene.core.onSubscriber(.push([text("subscribe"), text("chat_system:best:a"), .integer(2)]))
         #expect(scene.hubMessages().count == 1)
-        scene.core.receive(.register(hub: 2, partition, RoomName("best:a"), count: 1))
+        scene.join("best:a", hub: 2)
         #expect(scene.sent(.subscriber).isEmpty)
         #expect(scene.hubMessages().count == 1)
         scene.core.receive(.unregister(hub: 1, partition, RoomName("best:a"), count: 1))
@@ -325,6 +325,7 @@ import Testing
         scene.connect()
         let (channel, stream) = (RoomName("best:a"), RoomName("r"))
         for room in [channel, stream] { scene.core.receive(.register(hub: 1, partition, room, count: 1)) }
+        scene.answerStreamEnds()
         for (number, deliveryClass) in [(1, DeliveryClass.bestEffort), (2, .guaranteed)] {
             scene.core.follow(NamespaceTable([NamespacePolicy(deliveryClass: deliveryClass)]))
             scene.core.updateChannel(of: stream, forStreamReader: 1)
@@ -615,7 +616,7 @@ import Testing
     @Test("where the pattern is not allowed, rooms are subscribed one by one; a forbidden channel is named")
     func restrictedUser() {
         let scene = Scene()
-        scene.core.receive(.register(hub: 1, partition, RoomName("best:a"), count: 1))
+        scene.join("best:a")
         scene.step(60_000)
         scene.core.onConnected()
         scene.replyWithHistory()

@@ -97,7 +97,7 @@ extension Scene {
         for (topology, error, reaction) in cases {
             let scene = Scene { ($0.topology, $0.usesPattern) = (topology, false) }
             scene.connect()
-            scene.core.receive(.register(hub: 1, partition, RoomName("best:a"), count: 1))
+            scene.join("best:a")
             _ = scene.sent(.subscriber)
             scene.core.onSubscriber(.error(error))
             scene.step(100)
@@ -126,7 +126,7 @@ extension Scene {
             .reader(0),
             .map([text("chat_system:stream:r"), .array([3, 4, 5].map { scene.entry(50, $0) })])
         )
-        scene.core.receive(.register(hub: 1, partition, RoomName("best:a"), count: 1))
+        scene.join("best:a")
         for number in 1...3 { scene.core.receive(.announce(partition, RoomName("best:a"), body: body("\(number)"))) }
         scene.message("chat_system:best:a", "1")
         for error in ["ERR first", "ERR second"] { scene.core.onReply(.publisher, .error(error)) }
@@ -249,7 +249,7 @@ extension Scene {
             if limitsBytes { $0.queueBytes = 1 } else { $0.queueCount = 1 }
         }
         scene.connect()
-        for _ in 0..<2 { scene.core.receive(.register(hub: 1, partition, RoomName("best:a"), count: 1)) }
+        for _ in 0..<2 { scene.join("best:a") }
         scene.confirm()
         for number in 1...5 {
             let room = RoomName(number == 1 ? "best:b" : "best:a")

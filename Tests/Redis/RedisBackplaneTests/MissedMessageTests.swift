@@ -13,7 +13,7 @@ import Testing
         let scene = Scene()
         scene.connect()
         #expect(checked(scene, seconds: 40).isEmpty)
-        for room in rooms { scene.core.receive(.register(hub: 1, partition, RoomName(room), count: 1)) }
+        for room in rooms { scene.join(room) }
         _ = scene.hubMessages()
         return scene
     }
@@ -24,20 +24,16 @@ import Testing
         var rooms: [String] = []
         for _ in 0..<10 * seconds {
             scene.step(100)
-            for (id, commands) in scene.pooled() where commands[0].hasPrefix("XREVRANGE") {
-                let names = commands.map { String($0.split(separator: " ")[1].dropFirst("chat_system:stream:".count)) }
-                let replies = names.compactMap(reply)
-                #expect(names.count <= 100)
-                scene.core.onPoolReply(id, replies.count == names.count ? replies : nil)
-                rooms += names
-            }
+            let batch = scene.answerStreamEnds(reply)
+            #expect(batch.count <= 100)
+            rooms += batch
         }
         return rooms
     }
 
-    private func reports(_ scene: Scene) -> [String] {
-        scene.hubMessages().compactMap {
-            if case .stored(let room, let time) = $0 { "\(room) at \(time)" } else { nil }
+    private func reports(_ messages: [HubMessage]) -> [String] {
+        messages.compactMap {
+            if case .stored(let room, let last) = $0, last.offset > 0 { "\(room) at \(last.offset)" } else { nil }
         }
     }
 
@@ -68,14 +64,14 @@ import Testing
         #expect(checked(scene, seconds: 40) == ["best:b"])
     }
 
-    @Test("every room is checked, and hubs only hear of those with stored messages")
+    @Test("every room is checked, and its hubs hear what is stored")
     func manyRooms() {
         let rooms = (100..<350).map { "best:\($0)" }
         let scene = scene(rooms)
         scene.step(1100)
         let replies: [String: RESPValue] = ["best:107": .array([scene.entry(5, 3)]), "best:108": .error("NOPERM")]
         #expect(checked(scene, seconds: 5) { replies[$0] ?? .array([]) }.sorted() == rooms)
-        #expect(reports(scene) == ["best:107 at 5"])
+        #expect(reports(scene.hubMessages()) == ["best:107 at 3"])
     }
 
     @Test(
@@ -88,7 +84,7 @@ import Testing
         scene.step(1100)
         #expect(Set(checked(scene, seconds: 3) { _ in reply }) == Set(rooms))
         _ = checked(scene, seconds: 3) { _ in .array([scene.entry(5, 3)]) }
-        #expect(reports(scene).sorted() == rooms.map { "\($0) at 5" })
+        #expect(reports(scene.hubMessages()).sorted() == rooms.map { "\($0) at 3" })
     }
 
     @Test(
@@ -110,8 +106,7 @@ import Testing
         }
         reader.router.follow(bestEffort)
         cluster.run(2000)
-        let found = reader.messages.compactMap { if case .stored(let room, _) = $0 { "\(room)" } else { nil } }
-        #expect(Set(found) == ["best:a"])
+        #expect(Set(reports(reader.messages)) == ["best:a at 1"])
         #expect(cluster.masters[cluster.owner]?("KEYS *:stream:*").elements?.count == 1)
     }
 }

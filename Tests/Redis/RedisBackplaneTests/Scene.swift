@@ -111,6 +111,28 @@ final class Scene {
         }
     }
 
+    /// Answers the reads of streams' newest entries, and returns their rooms. Nil fails the whole request.
+    @discardableResult
+    func answerStreamEnds(_ reply: (String) -> RESPValue? = { _ in .null }) -> [String] {
+        take()
+        let requests: [(UInt64, [String])] = extract { directive in
+            guard case .pool(let id, let commands) = directive, commands[0].name == "XREVRANGE" else { return nil }
+            let keys = commands.map { $0.arguments[1].bytes.dropFirst("chat_system:stream:".count) }
+            return (id, keys.map { String(decoding: $0, as: UTF8.self) })
+        }
+        for (id, rooms) in requests {
+            let replies = rooms.compactMap(reply)
+            core.onPoolReply(id, replies.count == rooms.count ? replies : nil)
+        }
+        return requests.flatMap(\.1).sorted()
+    }
+
+    /// Registers a best-effort room.
+    func join(_ room: String, hub: Int = 1) {
+        core.receive(.register(hub: hub, partition, RoomName(room), count: 1))
+        answerStreamEnds()
+    }
+
     func message(_ channel: String, _ payload: String) {
         core.onSubscriber(.push([text("message"), text(channel), text(payload)]))
     }

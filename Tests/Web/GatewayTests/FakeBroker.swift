@@ -374,7 +374,7 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
 
     func rewindRenewal(_ session: SessionID, _ room: RoomName, nextOffset: UInt64) { rewinds[session] = nextOffset }
 
-    var isInOutage = false
+    var mayBeOutOfDate = false
     var renewing: [RoomName] = []
     func roomsWithoutPosition(of session: SessionID) -> [RoomName] { renewing }
 

@@ -96,6 +96,8 @@ final class AbsenceHold {
         heldSince = context.now
         tickDeadline = context.now + context.settings.degradedAfter
         updateHub()
+        // A node that has just started has had no clients.
+        if inTouchUntil != .zero { context.hub.noteReturn() }
         context.post(.wasAway, to: 0)
     }
 

@@ -54,6 +54,7 @@ final class LiveDelivery {
         skip(to: first.offset, in: room)
         let next = registry[room].next
         registry[room].next = last.offset + 1
+        registry[room].advancedAt = context.now
         if !registry[room].live.isEmpty {
             registry.noteBroadcast(in: room)
             for publication in publications where publication.offset >= next {

@@ -1,8 +1,8 @@
 import Primitives
 import Rooms
 
-/// Where subscriptions continue when clients renew them, after their room has become stored or begun a new epoch. Each
-/// is kept until the new subscription has started.
+/// Where subscriptions continue when clients renew them, after their room has changed its class or begun a new epoch.
+/// Each is kept until the new subscription has started.
 struct Renewals {
     private struct Renewal {
         var start: EpochChange
@@ -23,7 +23,7 @@ struct Renewals {
 
     /// The rooms in which only this node knows where the client continues.
     func roomsWithoutPosition(of session: SessionID) -> [RoomName] {
-        let rooms = renewals[session]?.filter(\.value.start.followsBestEffort).keys
+        let rooms = renewals[session]?.filter { $0.value.start.cause == .stored }.keys
         return rooms?.sorted { $0.bytes.lexicographicallyPrecedes($1.bytes) } ?? []
     }
 

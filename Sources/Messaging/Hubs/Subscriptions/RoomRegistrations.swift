@@ -48,6 +48,7 @@ final class RoomRegistrations {
         registry[room].epoch = head.epoch
         registry[room].formerEpochs = formerEpochs
         registry[room].next = head.next
+        registry[room].advancedAt = context.now
         if hasPositions { delivery.resume(name, epoch: head.epoch, next: head.next) }
         subscribes.startWaiting(in: room)
     }
@@ -81,9 +82,11 @@ final class RoomRegistrations {
         return registry[room].next
     }
 
-    /// Like `reset`, but clients that resubscribe without a position miss none of the new messages.
+    /// Like `reset`, but clients that resubscribe without a position miss no stored message.
     func restart(_ name: RoomName, _ change: EpochChange) {
-        guard let room = registry.room(named: name), registry[room].isStored else { return }
+        guard let room = registry.room(named: name), registry[room].isStored || change.cause == .bestEffort else {
+            return
+        }
         subscribes.expectRenewals(in: room, after: change, liveNext: nextForLiveSessions(in: room))
         reset(name)
     }

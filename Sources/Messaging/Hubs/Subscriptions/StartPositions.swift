@@ -127,14 +127,15 @@ final class StartPositions {
             start = Start(offset: 0, wasRecovering: false)
         } else if let change = request.options.renewed {
             let last = change.newAfter
-            let isSameHistory = last.epoch == epoch || formerEpochs.contains { $0.epoch == last.epoch }
+            let end = last.epoch == epoch ? head : formerEpochs.first { $0.epoch == last.epoch }?.end
             // If the history has restarted again, the messages of its new epoch are newer than the client's last one.
-            let offset = isSameHistory ? last.offset : formerEpochs.last?.end ?? 0
-            start = Start(offset: min(offset, head), wasRecovering: false, formerPosition: isSameHistory ? nil : last)
+            let offset = end.map { min($0, last.offset) } ?? formerEpochs.last?.end ?? 0
+            start = Start(offset: min(offset, head), wasRecovering: false, formerPosition: end == nil ? last : nil)
             if !change.sharesHistory { start.gap = .unknown }
         } else {
             start = Start(offset: head, wasRecovering: false)
         }
+        if request.options.renewed?.mayMiss == true { start.gap = Gap(from: 0, to: 0, reason: .unrecoverable) }
         // If the client is ahead of what this node has seen, the owner must check with a quorum first.
         start.needsQuorum = start.offset > head && start.wasRecovering && cursor == nil
         if start.offset == head, !start.isNewEpoch, !request.options.isFolded {

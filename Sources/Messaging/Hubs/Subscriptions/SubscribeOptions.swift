@@ -111,6 +111,8 @@ package struct Gap: Equatable, Sendable {
         case trimmed
         /// The room's history has restarted in a new epoch.
         case epoch
+        /// A best-effort room has stored messages, and it is unknown whether they are older than the subscription.
+        case unrecoverable
     }
 
     package var from: UInt64

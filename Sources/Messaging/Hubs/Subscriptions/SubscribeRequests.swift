@@ -15,6 +15,9 @@ struct PendingSubscribe {
 /// room's live position, for the owner to count it, or for the next turn. In a stored room, `StartPositions` then takes
 /// over.
 final class SubscribeRequests {
+    /// Whether a best-effort room has stored messages after this position. It then becomes stored again.
+    var hasMissedMessages: (HubRoomID, Position) -> Bool = { _, _ in preconditionFailure("the hub has set no handler") }
+
     private let context: HubContext
     private let registry: SessionRegistry
     private let router: RequestRouter
@@ -71,10 +74,10 @@ final class SubscribeRequests {
         var request = PendingSubscribe(token: token, room: room, options: options)
         request.options.renewed = context.renewals.begin(token.session, in: registry[room].name)
         guard let renewed = request.options.renewed, options.recover != nil else { return request }
-        if renewed.followsBestEffort, options.ackWindow == nil, !options.isFolded {
+        if renewed.cause == .stored, options.ackWindow == nil, !options.isFolded {
             // SDKs keep the position of an earlier time when the room was stored, and would get messages again.
             request.options.recover = renewed.newAfter
-        } else {
+        } else if renewed.cause != .bestEffort {
             // A client with a position of its own needs no other, and may move to another node.
             context.renewals.remove(token.session, in: registry[room].name)
             request.options.renewed = nil
@@ -144,10 +147,12 @@ final class SubscribeRequests {
         if registry[room].isStored { return starts.find(for: request, row: row) }
         // The room is about to become stored.
         if context.stores(registry[room].name) { return registry.wait(request) }
+        let renewed = request.options.renewed
+        if let renewed, hasMissedMessages(room, renewed.newAfter) { return registry.wait(request) }
         guard request.options.ackWindow == nil else { return departures.refuse(request, with: .notStored) }
         registry.makeLive(request.session.slot, row)
         context.renewals.remove(request.session, in: registry[room].name)
-        let wasRecovering = request.options.recover != nil || request.options.renewed != nil
+        let wasRecovering = request.options.recover != nil || renewed != nil && renewed?.cause != .bestEffort
         let result = SubscribeResult(room: room, isStored: false, epoch: 0, offset: 0, wasRecovering: wasRecovering)
         context.emit(.subscribed(request.token, registry[room].name, .success(result)))
     }

@@ -30,7 +30,7 @@ final class MissedMessageScan {
 
     func start() { (nextPass, lastPass) = (context.now, context.now + HubSettings.reloadWindow) }
 
-    /// Adds a room that comes from another server, whose scan may not have reached it.
+    /// Adds a room whose stream could not be read, or that comes from another server.
     func add(_ room: RoomName) { unchecked.append(room) }
 
     func tick() {
@@ -41,17 +41,17 @@ final class MissedMessageScan {
             unchecked = pubSub.rooms
         }
         guard !unchecked.isEmpty else { return }
-        let rooms = unchecked.suffix(Self.batchSize).filter { !context.settings.stores($0) }
+        let rooms = unchecked.suffix(Self.batchSize).filter { pubSub.holds($0) && !context.settings.stores($0) }
         unchecked.removeLast(min(unchecked.count, Self.batchSize))
         guard !rooms.isEmpty else { return }
         nextRequest = .distantFuture
-        let commands = rooms.map {
-            RESPCommand("XREVRANGE", RESPArgument(context.names.stream(of: $0)), "+", "-", "COUNT", "1")
-        }
-        context.sendByKey(commands, for: .newest(rooms))
+        context.sendByKey(rooms.map(read), for: .newest(rooms))
     }
 
-    /// Ignores lasting errors, because a deployment without stored rooms may not be allowed to read streams.
+    func read(newestOf room: RoomName) -> RESPCommand {
+        RESPCommand("XREVRANGE", RESPArgument(context.names.stream(of: room)), "+", "-", "COUNT", "1")
+    }
+
     func onNewestEntries(of rooms: [RoomName], _ values: [RESPValue]?) {
         guard let values, context.isUp, !values.contains(where: \.isTransient) else {
             // The other rooms come first, because their streams may be on masters that work.
@@ -60,9 +60,14 @@ final class MissedMessageScan {
             return
         }
         nextRequest = context.now
-        for (room, value) in zip(rooms, values) {
-            guard let entry = value.elements?.first.flatMap(StreamEntry.init) else { continue }
-            for hub in pubSub.hubs(in: room) { context.notify(hub, .stored(room, at: entry.publication.timestamp)) }
-        }
+        for (room, value) in zip(rooms, values) { report(value, of: room) }
+    }
+
+    /// Ignores errors, because a deployment without stored rooms may not be allowed to read streams.
+    func report(_ reply: RESPValue, of room: RoomName) {
+        guard let entries = reply.elements else { return }
+        let entry = entries.first.flatMap(StreamEntry.init)
+        let last = Position(epoch: entry?.id.milliseconds ?? 0, offset: entry?.publication.offset ?? 0)
+        for hub in pubSub.hubs(in: room) { context.notify(hub, .stored(room, last: last)) }
     }
 }

@@ -5,6 +5,11 @@ import Rooms
 
 /// Serves best-effort rooms from Pub/Sub channels, and falls back to local delivery while Redis is unavailable.
 final class PubSubRooms {
+    struct Registration: Hashable {
+        let hub: Int
+        let room: RoomName
+    }
+
     private let context: BackplaneContext
     private var subscriptions = SubscriptionRegistry()
     /// Used for the rooms on Redis Cluster.
@@ -15,6 +20,8 @@ final class PubSubRooms {
     private var interest: [RoomName: [Int]] = [:]
     /// Registrations that are waiting for Redis to confirm the subscription, by channel.
     private var unconfirmed: [[UInt8]: [(hub: Int, room: RoomName)]] = [:]
+    /// Registrations that are waiting for `resume`, with the messages that have arrived meanwhile.
+    private var held: [Registration: [Publication]] = [:]
     private var queue: PublishQueue
     /// Nothing is published before this time, because the server was busy.
     private var pausedUntil = Instant.zero
@@ -71,6 +78,20 @@ final class PubSubRooms {
         unconfirmed[context.names.channel(of: owned), default: []].append((hub, owned))
     }
 
+    /// Starts a registration, but keeps its confirmation and the room's messages from the hub.
+    func hold(_ registration: Registration) {
+        listen(hub: registration.hub, to: registration.room)
+        if held[registration] == nil { held[registration] = [] }
+    }
+
+    /// Does nothing if the hub has left the room, or the room has moved to another server.
+    func resume(_ registration: Registration) {
+        guard let publications = held.removeValue(forKey: registration) else { return }
+        let (hub, room) = (registration.hub, registration.room)
+        register(hub: hub, for: room)
+        if !publications.isEmpty { context.notify(hub, .publications(room, epoch: 0, publications)) }
+    }
+
     /// Like `register`, but the hub gets no confirmation. Returns whether Redis already sends the room's messages.
     @discardableResult
     func listen(hub: Int, to room: RoomName) -> Bool {
@@ -92,6 +113,7 @@ final class PubSubRooms {
 
     func unregister(hub: Int, from room: RoomName) {
         guard var hubs = interest[room] else { return }
+        held[Registration(hub: hub, room: room)] = nil
         hubs.removeAll { $0 == hub }
         interest[room] = hubs.isEmpty ? nil : hubs
         guard hubs.isEmpty, !usesPattern else { return }
@@ -162,7 +184,8 @@ final class PubSubRooms {
                 handover.isComplete = false
                 continue
             }
-            let waiting = (unconfirmed[channel] ?? []).map(\.hub)
+            var waiting = (unconfirmed[channel] ?? []).map(\.hub)
+            waiting += hubs.filter { held[Registration(hub: $0, room: room)] != nil }
             handover.channels.append(Handover.Channel(room: room, hubs: hubs, unconfirmed: waiting))
             for hub in hubs { unregister(hub: hub, from: room) }
         }
@@ -245,6 +268,9 @@ final class PubSubRooms {
         guard let hubs = interest[room] else { return }
         context.counters.broadcasts += 1
         let publication = Publication(offset: 0, timestamp: context.wall, body: body)
-        for hub in hubs { context.notify(hub, .publications(room.compacted(), epoch: 0, [publication])) }
+        for hub in hubs {
+            if !held.isEmpty, held[Registration(hub: hub, room: room)]?.append(publication) != nil { continue }
+            context.notify(hub, .publications(room.compacted(), epoch: 0, [publication]))
+        }
     }
 }

@@ -58,7 +58,7 @@ struct MessageLoss {
 
 extension MessageLoss {
     init(_ gap: Gap, in room: ArraySlice<UInt8>, epoch: UInt64) {
-        let reason = gap.reason == .trimmed ? "trimmed" : "epoch"
+        let reason = "\(gap.reason)"
         self.init(room: room, extent: .gap(epoch: epoch, first: gap.from, last: gap.to), reason: reason)
     }
 }

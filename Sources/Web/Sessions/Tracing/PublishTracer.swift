@@ -74,7 +74,12 @@ package final class PublishTracer: PublishObserver {
             case .failure(let error): record(.refused, .room(room), client, "subscribe: \(error.clientError.message)")
             }
         case .gap(let session, let room, let gap):
-            let reason = gap.reason == .trimmed ? "retention has removed them" : "the room has a new epoch"
+            let reason =
+                switch gap.reason {
+                case .trimmed: "retention has removed them"
+                case .epoch: "the room has a new epoch"
+                case .unrecoverable: "the room's class has changed"
+                }
             let subject = TraceSubject.room(broker.roomName(of: room))
             record(.dropped, subject, findClient(session), "offsets \(gap.from) to \(gap.to): \(reason)")
         case .resubscribe(let session, let room):

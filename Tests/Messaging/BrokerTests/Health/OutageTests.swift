@@ -21,6 +21,19 @@ import Testing
         return client
     }
 
+    @Test("a node may be out of date for 10 s after a pause, but not after its start")
+    func outOfDate() throws {
+        let cluster = try readyCluster()
+        #expect(!cluster.broker(3).hub.mayBeOutOfDate)
+        cluster.pause(3)
+        cluster.run(milliseconds: 3000)
+        cluster.resume(3)
+        for (milliseconds, isOutOfDate) in [(100, true), (9000, true), (2000, false)] {
+            cluster.run(milliseconds: numericCast(milliseconds))
+            #expect(cluster.broker(3).hub.mayBeOutOfDate == isOutOfDate)
+        }
+    }
+
     @Test("a node that stays cut off asks those who are in its stored rooms by then, and nobody else")
     func asks() throws {
         let cluster = try readyCluster()

@@ -29,15 +29,16 @@ import Testing
         scene.expect(window == 1 ? "dropped 1; resubscribe; unregister" : "resubscribe; unregister")
     }
 
-    @Test("in Redis mode, it stays stored for half a minute, for nodes that reload later")
+    @Test("in Redis mode, it stays stored until no node has stored a message for half a minute")
     func lateNodes() {
         let scene = HubScene()
         scene.subscribe()
         scene.hub.follow(bestEffort, isAgreed: false)
         scene.wait(milliseconds: 29_900)
-        scene.deliver(0..<1, epoch: 0)
         scene.deliver(6..<7)
-        scene.expect("started after 5 []; broadcast 0; broadcast 6")
+        scene.wait(milliseconds: 29_900)
+        scene.deliver(0..<1, epoch: 0)
+        scene.expect("started after 5 []; broadcast 6; broadcast 0")
         scene.wait(milliseconds: 100)
         scene.answerRead()
         scene.wait(milliseconds: 0)
@@ -59,7 +60,96 @@ import Testing
         scene.deliver(6..<8)
         scene.answerRead()
         scene.wait(milliseconds: 0)
-        scene.expect("broadcast 6; broadcast 7; resubscribe; unregister")
+        scene.expect("broadcast 6; broadcast 7")
+        stopStoring(scene, after: 10_000)
+    }
+
+    @Test("on a standby, it stays stored until the promotion")
+    func standby() {
+        let scene = HubScene()
+        scene.hub.writeRefusal = .standby(primary: "p")
+        scene.subscribe()
+        scene.hub.follow(bestEffort)
+        for _ in 1...3 { scene.wait(milliseconds: 100_000) }
+        scene.expect("started after 5 []")
+        scene.hub.writeRefusal = nil
+        stopStoring(scene, after: 10_000)
+    }
+
+    private func stopStoring(_ scene: HubScene, after milliseconds: UInt64) {
+        scene.wait(milliseconds: milliseconds)
+        scene.answerRead()
+        scene.wait(milliseconds: 0)
+        scene.expect("look up; resubscribe; unregister")
+    }
+
+    /// The session has the messages up to 5, and has been told to resubscribe.
+    private func unstored(isRedis: Bool = false) -> HubScene {
+        let scene = HubScene()
+        scene.subscribe()
+        scene.expect("started after 5 []")
+        scene.hub.follow(bestEffort, isAgreed: !isRedis)
+        stopStoring(scene, after: 30_000)
+        return scene
+    }
+
+    private func confirm(_ scene: HubScene, isRedis: Bool) {
+        if isRedis { scene.reportStream(upTo: scene.head.next - 1) }
+        scene.hub.receive(.registered(scene.room, head: isRedis ? channel : scene.head, live: true))
+    }
+
+    @Test(
+        "a message that is stored while a client resubscribes makes the room stored again",
+        arguments: [true, false],
+        [nil, Position(epoch: 5, offset: 5)]
+    )
+    func storedDuringRenewal(isRedis: Bool, position: Position?) {
+        let scene = unstored(isRedis: isRedis)
+        scene.head.next = 8
+        scene.hub.subscribe(scene.token, room: scene.room, options: SubscribeOptions(recover: position))
+        confirm(scene, isRedis: isRedis)
+        scene.wait(milliseconds: 0)
+        scene.answerReads()
+        scene.wait(milliseconds: 0)
+        #expect(scene.takeOutput().hasSuffix("unregister; register"))
+        confirm(scene, isRedis: false)
+        scene.answerRead()
+        scene.expect("read 1000 from 6; \(position == nil ? "started" : "recovered") after 5 [6, 7]")
+        stopStoring(scene, after: 30_000)
+        scene.hub.subscribe(scene.token, room: scene.room, options: SubscribeOptions())
+        confirm(scene, isRedis: isRedis)
+        guard case .subscribed(_, _, .success(let result))? = scene.hub.directives.last else {
+            return #expect(Bool(false))
+        }
+        #expect(!result.isStored && !result.wasRecovering)
+    }
+
+    @Test("so does the first message of a new epoch", arguments: [1, 2] as [UInt64])
+    func newEpochDuringRenewal(next: UInt64) {
+        let scene = unstored()
+        scene.head = RoomHead(epoch: 4, first: 1, next: next)
+        scene.subscribe()
+        scene.wait(milliseconds: 0)
+        scene.expect(next == 1 ? "started after 0 []" : "unregister; register")
+    }
+
+    @Test("a client that was told what it has missed does not make the room stored again")
+    func droppedBeforeRenewal() {
+        let scene = unstored()
+        scene.hub.rewindRenewal(scene.session, scene.room, nextOffset: 4)
+        #expect(scene.hub.roomsWithoutPosition(of: scene.session).isEmpty)
+        scene.subscribe()
+        scene.expect("started after 0 []")
+    }
+
+    @Test("a client that resubscribes without an owner keeps its position, whatever the messages' times")
+    func renewalWithoutOwner() {
+        let scene = unstored()
+        scene.head = unknown
+        scene.subscribe()
+        scene.head = RoomHead(epoch: 5, first: 3, next: 8)
+        scene.hub.receive(.resumed(scene.room, epoch: 5, next: 8))
+        #expect(renew(scene) == "started after 5 [6, 7]")
     }
 
     @Test("the room stays stored through a new epoch, until its subscriptions are renewed", arguments: [true, false])
@@ -75,11 +165,10 @@ import Testing
         scene.head = RoomHead(epoch: 6, first: 3, next: 8)
         scene.wait(milliseconds: 10_000)
         scene.hub.receive(.registered(scene.room, head: scene.head, live: true))
-        scene.answerRead()
-        scene.wait(milliseconds: 0)
-        scene.answerRead()
-        scene.wait(milliseconds: 100)
-        scene.expect("look up; read 1000 from 6; started after 5 [6, 7]; resubscribe; unregister")
+        scene.answerReads()
+        scene.wait(milliseconds: 9900)
+        scene.expect("look up; read 1000 from 6; started after 5 [6, 7]")
+        stopStoring(scene, after: 100)
         scene.subscribe()
         scene.expect("started after 0 []")
     }
@@ -109,19 +198,24 @@ import Testing
 
     // MARK: Stored, in Redis mode
 
+    private let guessed = " with unrecoverable gap 0...0"
+
     /// A session has been in a best-effort room for 100 s, since `second`.
-    private func joined(at second: UInt64, head: RoomHead) -> HubScene {
+    private func joined(at second: UInt64, head: RoomHead, streamEnd: UInt64? = nil) -> HubScene {
         let scene = HubScene { $0.namespaces = bestEffort }
         scene.wait(milliseconds: second * 1000)
-        scene.head = head
-        scene.subscribe()
+        scene.hub.subscribe(scene.token, room: scene.room, options: SubscribeOptions())
+        scene.expect("register")
+        if let streamEnd { scene.reportStream(upTo: streamEnd) }
+        scene.hub.receive(.registered(scene.room, head: head, live: true))
         scene.wait(milliseconds: 100_000)
         scene.expect("started after 0 []")
         return scene
     }
 
-    private func reload(joinedAt second: UInt64, stream: RoomHead) -> HubScene {
-        let scene = joined(at: second, head: channel)
+    /// The session has joined 30 s after `second`, which is where a node without a `streamEnd` starts.
+    private func reload(joinedAt second: UInt64, streamEnd: UInt64? = nil, stream: RoomHead) -> HubScene {
+        let scene = joined(at: second + 30, head: channel, streamEnd: streamEnd)
         scene.head = stream
         scene.hub.follow(stored, isAgreed: false)
         scene.wait(milliseconds: 0)
@@ -140,16 +234,50 @@ import Testing
         return scene.takeOutput().components(separatedBy: "; ").last ?? ""
     }
 
-    @Test("a session gets what other nodes have stored since it joined, and nothing older", arguments: 1...23)
+    @Test(
+        "a session gets what other nodes have stored since it joined, whatever the clocks say",
+        arguments: [0, 9, 21]
+    )
+    func skewedClocks(end: UInt64) {
+        let scene = reload(joinedAt: 15, streamEnd: end, stream: RoomHead(epoch: 5, first: 1, next: 22))
+        #expect(renew(scene) == "started after \(end) \(Array(end + 1..<22))")
+    }
+
+    @Test(
+        "if Redis has lost messages since, it gets all those of the new epoch",
+        arguments: [
+            (nil, 0), (Position(epoch: 5, offset: 7), 7), (.init(epoch: 5, offset: 10), 9),
+            (.init(epoch: 6, offset: 4), 0),
+        ] as [(Position?, UInt64)]
+    )
+    func lossAfterJoining(formerEnd: Position?, start: UInt64) {
+        let scene = reload(joinedAt: 15, streamEnd: 9, stream: RoomHead(epoch: 8, first: 1, next: 12))
+        if let formerEnd { scene.lineage.close(at: formerEnd) }
+        #expect(renew(scene) == "started after \(start) \(Array(start + 1..<12))")
+    }
+
+    @Test("a loss while it resubscribes skips none of the new epoch's messages either")
+    func lossDuringRenewal() {
+        let scene = joined(at: 0, head: RoomHead(epoch: 5, first: 0, next: 6))
+        scene.hub.follow(stored)
+        scene.wait(milliseconds: 0)
+        scene.hub.subscribe(scene.token, room: scene.room, options: SubscribeOptions())
+        scene.head = RoomHead(epoch: 6, first: 1, next: 7)
+        scene.hub.receive(.registered(scene.room, head: scene.head, live: true, former: [.init(epoch: 5, end: 3)]))
+        scene.answerRead()
+        #expect(scene.takeOutput().hasSuffix("started after 3 [4, 5, 6]"))
+    }
+
+    @Test("if Redis could not be read when it joined, it gets the last 30 s too, and a gap", arguments: 1...23)
     func earlyNodes(joined: UInt64) {
         let scene = reload(joinedAt: joined, stream: RoomHead(epoch: 5, first: 1, next: 22))
         let first = min(joined, 22)
-        #expect(renew(scene) == "started after \(first - 1) \(Array(first..<22))")
+        #expect(renew(scene) == "started after \(first - 1) \(Array(first..<22))" + (first > 1 ? guessed : ""))
     }
 
     @Test("it is told of what retention has removed")
     func retention() {
-        let trimmed = reload(joinedAt: 1, stream: RoomHead(epoch: 5, first: 3, next: 5))
+        let trimmed = reload(joinedAt: 1, streamEnd: 0, stream: RoomHead(epoch: 5, first: 3, next: 5))
         #expect(renew(trimmed) == "started after 2 [3, 4] with trimmed gap 1...2")
         let empty = reload(joinedAt: 1, stream: RoomHead(epoch: 5, first: 1, next: 1))
         #expect(renew(empty) == "started after 0 []")
@@ -162,17 +290,18 @@ import Testing
         scene.wait(milliseconds: 900)
         scene.deliver(0..<1, epoch: 0)
         scene.expect("read 1 from 1; broadcast 0")
+        #expect(scene.hub.roomsWithoutPosition(of: scene.session) == [scene.room])
         scene.wait(milliseconds: 99_100)
         scene.answerRead()
         scene.hub.follow(NamespaceTable([NamespacePolicy(retentionCount: 99)]), isAgreed: false)
         scene.wait(milliseconds: 0)
         scene.head = RoomHead(epoch: 5, first: 1, next: 22)
-        #expect(renew(scene) == "started after 18 [19, 20, 21]")
+        #expect(renew(scene) == "started after 18 [19, 20, 21]" + guessed)
     }
 
     @Test("a node that was cut off delivers what was stored before the class changed back")
     func changedBack() {
-        let scene = reload(joinedAt: 19, stream: RoomHead(epoch: 5, first: 1, next: 22))
+        let scene = reload(joinedAt: 19, streamEnd: 18, stream: RoomHead(epoch: 5, first: 1, next: 22))
         scene.answerRead(failure: .busy)
         scene.hub.follow(bestEffort, isAgreed: false)
         scene.wait(milliseconds: 0)
@@ -185,7 +314,7 @@ import Testing
 
     @Test("a consumer that comes during the search waits for it")
     func newConsumer() throws {
-        let scene = reload(joinedAt: 29, stream: RoomHead(epoch: 5, first: 1, next: 2))
+        let scene = reload(joinedAt: 29, streamEnd: 1, stream: RoomHead(epoch: 5, first: 1, next: 2))
         let token = RequestToken(session: try #require(scene.hub.openSession()), command: 1)
         scene.hub.subscribe(token, room: scene.room, options: SubscribeOptions(ackWindow: 1))
         scene.answerRead()
@@ -194,16 +323,21 @@ import Testing
         scene.expect("read 1 from 1; resubscribe; started after 1 []; unregister; register")
     }
 
-    @Test("a node that has missed both reloads delivers what was stored, and then returns to best effort")
-    func missedReloads() {
-        let scene = joined(at: 19, head: channel)
+    @Test(
+        "a node that has missed both reloads delivers what was stored, and then returns to best effort",
+        arguments: [(18, 18, 18), (nil, 0, 0), (nil, nil, 18)] as [(UInt64?, UInt64?, UInt64)]
+    )
+    func missedReloads(endWhenJoining: UInt64?, laterEnd: UInt64?, start: UInt64) {
+        let scene = joined(at: 49, head: channel, streamEnd: endWhenJoining)
         scene.head = RoomHead(epoch: 5, first: 1, next: 22)
-        scene.hub.receive(.stored(scene.room, at: 18_999))
+        if let laterEnd { scene.reportStream(upTo: laterEnd) }
+        scene.wait(milliseconds: 0)
         scene.expect("")
-        for _ in 1...2 { scene.hub.receive(.stored(scene.room, at: 21_000)) }
+        for _ in 1...2 { scene.reportStream(upTo: 21) }
+        scene.wait(milliseconds: 0)
         scene.expect("read 1 from 1")
-        #expect(renew(scene) == "started after 18 [19, 20, 21]")
-        scene.hub.receive(.stored(scene.room, at: 200_000))
+        #expect(renew(scene) == "started after \(start) \(Array(start + 1..<22))" + (laterEnd == nil ? guessed : ""))
+        scene.reportStream(upTo: 200)
         scene.wait(milliseconds: 29_900)
         scene.expect("")
         scene.wait(milliseconds: 100)
@@ -223,9 +357,11 @@ import Testing
         let token = RequestToken(session: try #require(scene.hub.openSession()), command: 1)
         scene.hub.subscribe(token, room: scene.room, options: SubscribeOptions(fromBeginning: true, timeout: .endless))
         scene.wait(milliseconds: 60_000)
+        scene.reportStream(upTo: 5)
         scene.hub.receive(.registered(scene.room, head: channel, live: true))
         #expect(scene.takeOutput().hasSuffix("resubscribe; started after 0 []; unregister; register"))
-        scene.hub.receive(.stored(scene.room, at: 5000))
+        scene.reportStream(upTo: 5)
+        scene.wait(milliseconds: 0)
         scene.expect("")
     }
 
@@ -292,7 +428,7 @@ import Testing
         scene.subscribe()
         scene.answerRead()
         scene.expect("read 1000 from 3; started after 2 [3, 4]")
-        scene.wait(milliseconds: 1000)
+        scene.wait(milliseconds: 10_000)
         scene.expect(isStillStored ? "" : "look up")
     }
 

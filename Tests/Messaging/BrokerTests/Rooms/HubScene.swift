@@ -47,6 +47,11 @@ final class HubScene {
         hub.receive(.publications(room, epoch: epoch, messages(offsets)))
     }
 
+    /// Says where the stream of a best-effort room ends, as in Redis mode.
+    func reportStream(upTo offset: UInt64) {
+        hub.receive(.stored(room, last: Position(epoch: offset == 0 ? 0 : 5, offset: offset)))
+    }
+
     /// Answers the oldest read.
     func answerRead(cursor: UInt64? = nil, failure: RequestError? = nil) {
         collect()

@@ -12,7 +12,7 @@ import Testing
 
     private func strand(_ node: Node, slot: UInt32 = 0, acceptsLoss: Bool = false) {
         let session = SessionID(slot: slot, generation: 1)
-        node.broker.isInOutage = true
+        node.broker.mayBeOutOfDate = true
         node.tell(.stranded(session, acceptsLoss: acceptsLoss), .stranded(session, acceptsLoss: acceptsLoss))
         node.run(seconds: 2)
     }
@@ -44,10 +44,21 @@ import Testing
     func stopping(isInOutage: Bool) {
         let client = EdgePeer(.quiet())
         client.ask("'subscribe':{'channel':'live:b'}", "'subscribe':{")
-        (client.node.broker.isInOutage, client.node.broker.renewing) = (isInOutage, [RoomName("renewing")])
+        (client.node.broker.mayBeOutOfDate, client.node.broker.renewing) = (isInOutage, [RoomName("renewing")])
         for session in client.node.edge.sessions.all(where: { _ in true }) { session.connection.stop() }
         let notices = "'renewing','gap'…" + (isInOutage ? "'live:b','gap'…" : "")
         client.gets(notices + "shutdown", without: isInOutage ? nil : "live:b")
+    }
+
+    @Test("any close that leads to a reconnect names the rooms without a position", arguments: [true, false])
+    func otherClose(reconnects: Bool) {
+        let client = EdgePeer(.quiet())
+        client.ask("'subscribe':{'channel':'live:b'}", "'subscribe':{")
+        client.node.broker.renewing = [RoomName("renewing")]
+        for session in client.node.edge.sessions.all(where: { _ in true }) {
+            session.close(reconnects ? .insufficientState : .forceDisconnect)
+        }
+        #expect(client.stream.takeText().contains("unrecoverable") == reconnects)
     }
 
     @Test("an event stream is told if it has a position in a room that is no longer stored", arguments: ["5-3", "0"])
