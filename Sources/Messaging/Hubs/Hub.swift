@@ -320,8 +320,8 @@ package final class Hub {
         didSet { if !isInOutage { stranded.endOutage() } }
     }
 
-    /// The node is back from a pause or an outage. It takes a while to learn what has happened in its rooms.
-    package func noteReturn() { caughtUpAt = context.requestDeadline }
+    /// The node has been paused or cut off until now. It takes a while to learn what has happened in its rooms.
+    package func noteAbsence() { caughtUpAt = context.requestDeadline }
 
     /// Whether best-effort rooms may have become stored without this node's knowledge.
     package var mayBeOutOfDate: Bool { isInOutage || context.now < caughtUpAt }

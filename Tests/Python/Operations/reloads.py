@@ -196,6 +196,17 @@ def missed_class_change(starter):
     assert received == stored
 
 
+def stopped_without_redis(starter):
+    """A node that has lost Redis may have missed a change of class, so its departing client gets a gap."""
+    serve(starter, namespace("feed:", "anonymous_subscribe = true", 'class = "best_effort"'), mode="redis")
+    link = join(starter, "feed:a", 2)
+    redis.Redis(starter.host, 6500).shutdown(nosave=True)
+    # Nodes check their link once a second.
+    time.sleep(3)
+    starter.nodes[2].terminate()
+    assert any(frame.get("type") == "gap" and frame.get("room") == "feed:a" for frame in frames(link))
+
+
 def command(starter):
     """A dry run and a file with an error change nothing."""
     origins = '[auth]\norigins = ["https://a.example", "https://b.example"]'
@@ -476,6 +487,7 @@ def level_memory(starter):
 TESTS = {mode: partial(under_traffic, mode=mode) for mode in ("standalone", "cluster", "redis")}
 TESTS |= {test.__name__: test for test in (command, hooks, new_rules, consumer, majority, watched, level_memory)}
 TESTS |= {test.__name__: test for test in (hook_key, stream_keys, many_revocations, full_revocations)}
+TESTS["stopped_without_redis"] = stopped_without_redis
 TESTS |= {test.__name__: test for test in (first_pusher_webhook, first_connect_hook, class_change, missed_class_change)}
 TESTS |= {f"room_prefix_{mode}": partial(room_prefix, mode=mode) for mode in ("standalone", "cluster")}
 main({name: (test, Starter) for name, test in TESTS.items()})

@@ -97,7 +97,7 @@ final class AbsenceHold {
         tickDeadline = context.now + context.settings.degradedAfter
         updateHub()
         // A node that has just started has had no clients.
-        if inTouchUntil != .zero { context.hub.noteReturn() }
+        if inTouchUntil != .zero { context.hub.noteAbsence() }
         context.post(.wasAway, to: 0)
     }
 

@@ -92,8 +92,11 @@ final class RedisShard: @unchecked Sendable {
     private func step(_ ask: ([RoomRequest]) -> Void) {
         let now = MonotonicClock.now()
         hub.advance(now: now, wall: WallClock.now())
-        if hold.noteTurn(at: now) { beginHold() }
-        if !told.isEmpty, hold.suspectsStall(lastRead: revocations?.lastRead ?? now, at: now) { beginHold() }
+        let wasPaused = hold.noteTurn(at: now)
+        if wasPaused { beginHold() }
+        let isStalled = hold.suspectsStall(lastRead: revocations?.lastRead ?? now, at: now)
+        if isStalled, !told.isEmpty { beginHold() }
+        if wasPaused || isStalled, revocations != nil { hub.noteAbsence() }
         hub.defersInputAfter = hold.defersInputAfter
         hub.budget.renewForTurn()
         defer { if hub.budget.needsTurn { shard.setNeeds(.step) } }

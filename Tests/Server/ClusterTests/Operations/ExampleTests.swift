@@ -30,6 +30,7 @@ extension RealProcesses {
                     [
                         "cluster", "command", "hooks", "new_rules", "consumer", "stream_keys", "room_prefix_cluster",
                         "first_pusher_webhook", "first_connect_hook", "class_change", "missed_class_change",
+                        "stopped_without_redis",
                     ],
                     thorough: []
                 )
