@@ -346,7 +346,10 @@ def readers(east):
     until(lambda: east.history("short0")[0] != positions[0]["epoch"])
 
     def receive(text):
-        assert subscriber.get_message(timeout=30)["data"] == plain.recv(30) == json.dumps(text)
+        # A forced promotion announces a gap in the connection's other rooms, which are empty.
+        while '"gap"' in (frame := plain.recv(30)):
+            assert json.loads(frame)["room"] != "inbox"
+        assert subscriber.get_message(timeout=30)["data"] == frame == json.dumps(text)
 
     position = east.publish("inbox", "first")
     receive("first")

@@ -37,6 +37,9 @@ final class RelayedRooms {
         var next: UInt64 = 0
         /// Earlier epochs of the room whose history continues in `epoch`.
         var formerEpochs: [HubMessage.FormerEpoch] = []
+        /// A later epoch whose first message the owner has sent with nothing missing before it. That happens on a
+        /// standby, whose primary may delete an empty room.
+        var nextEpoch: UInt64 = 0
     }
 
     /// Unowned, because the relay holds this object.
@@ -206,6 +209,7 @@ final class RelayedRooms {
         } else if epoch != room.epoch || max(first.offset, last.offset) >= room.next {
             // There is a hole in the offsets. The owner's log has the missing messages, whatever the reason.
             context.counters.gapsRepaired += 1
+            if room.next == 1, first.offset == 1 { rooms[name]?.nextEpoch = epoch }
             register(name)
         }
     }
@@ -290,7 +294,8 @@ final class RelayedRooms {
         let end = hasLineage ? reply.lineage.end(of: room.epoch) : reply.head.next - 1
         let change = EpochChange(
             newAfter: Position(epoch: reply.head.epoch, offset: end),
-            sharesHistory: !hasLineage || reply.lineage.leads(from: Position(epoch: room.epoch, offset: room.next - 1))
+            sharesHistory: !hasLineage || room.nextEpoch == reply.head.epoch
+                || reply.lineage.leads(from: Position(epoch: room.epoch, offset: room.next - 1))
         )
         return .roomReset(reply.room, change)
     }
