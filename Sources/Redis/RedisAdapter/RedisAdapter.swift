@@ -4,10 +4,11 @@ import Primitives
 import RESP
 import RedisBackplane
 import Rooms
+import Synchronization
 
 /// The shell of Redis mode. It gives the router its clocks, and a `RedisLink` for each server.
 ///
-/// Confined to the shard's loop, except for `init`.
+/// Confined to the shard's loop, except for `init` and `isCutOff`.
 package final class RedisAdapter: @unchecked Sendable {
     private let settings: RedisAdapterSettings
     private let shard: Shard
@@ -25,6 +26,7 @@ package final class RedisAdapter: @unchecked Sendable {
     /// The last event about the links said that all of them are up.
     private var isReportedUp = false
     private var isStopped = false
+    private let lacksMaster = Atomic(false)
 
     /// - Parameters:
     ///   - hub: passes a message to a shard's hub.
@@ -49,6 +51,9 @@ package final class RedisAdapter: @unchecked Sendable {
 
     private var isSingle: Bool { settings.backplane.topology == .single }
 
+    /// Whether the link to a master was down at the last tick.
+    package var isCutOff: Bool { lacksMaster.load(ordering: .relaxed) }
+
     /// Starts the adapter. Call it once, on the loop. The shard must be ticking.
     package func start() {
         flushers = RedisFlush(shard: shard)
@@ -62,6 +67,7 @@ package final class RedisAdapter: @unchecked Sendable {
             dialer.tick(now)
             router.tick()
             runRouter()
+            lacksMaster.store(settings.isPubSubEnabled && !router.isUp, ordering: .relaxed)
             shard.setNeeds(.step)
         }
         shard.setNeeds(.step)
@@ -160,7 +166,7 @@ package final class RedisAdapter: @unchecked Sendable {
             note(.fallback(attribute(reason, to: server)))
         case .refused(let reason): note(.refused(attribute(reason, to: server)))
         case .up:
-            guard !isReportedUp, router.masters.allSatisfy({ $0.core.link.phase == .up }) else { return }
+            guard !isReportedUp, router.isUp else { return }
             isReportedUp = true
             note(event)
         case .recovered: if isReportedUp { note(event) }

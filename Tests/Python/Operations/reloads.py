@@ -201,7 +201,6 @@ def stopped_without_redis(starter):
     serve(starter, namespace("feed:", "anonymous_subscribe = true", 'class = "best_effort"'), mode="redis")
     link = join(starter, "feed:a", 2)
     redis.Redis(starter.host, 6500).shutdown(nosave=True)
-    # Nodes check their link once a second.
     time.sleep(3)
     starter.nodes[2].terminate()
     assert any(frame.get("type") == "gap" and frame.get("room") == "feed:a" for frame in frames(link))

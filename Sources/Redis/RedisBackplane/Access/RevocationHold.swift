@@ -4,6 +4,15 @@ import Primitives
 /// process, a stall of its link to Redis, or a reconnect. It lasts until the node has read the token revocations that
 /// it may have missed, so that a revoked client neither publishes nor receives meanwhile.
 package struct RevocationHold: Sendable {
+    /// What the shard must do in this turn.
+    package enum Verdict: Sendable {
+        case inTouch
+        /// The node may have missed other nodes' changes (`Hub.noteAbsence`).
+        case absent
+        /// It is absent, and must also begin a hold.
+        case hold
+    }
+
     /// A longer gap between two turns counts as a pause of the process. This limit is below the 3 s for which the
     /// command `vencejo revoke` waits for a node to confirm, so any pause that makes a node miss that wait starts a
     /// hold.
@@ -28,20 +37,20 @@ package struct RevocationHold: Sendable {
     /// time has passed. Otherwise it is `tickDeadline`, so that input is deferred even before `noteTurn` sees a pause.
     package var defersInputAfter: Instant { isHolding ? .zero : tickDeadline }
 
-    /// Call at every turn of the shard. Ends a hold that has timed out. Returns true if the process was paused since
-    /// the last turn, in which case the caller begins a hold.
-    package mutating func noteTurn(at now: Instant) -> Bool {
+    /// Call at every turn of the shard. Ends a hold that has timed out.
+    ///
+    /// - Parameters:
+    ///   - lastRead: when the last finished read of the revocations began.
+    ///   - hasMessages: messages from Redis are waiting for the hub.
+    ///   - isCutOff: the link to a master is down. The reconnect begins a hold.
+    package mutating func noteTurn(at now: Instant, lastRead: Instant, hasMessages: Bool, isCutOff: Bool) -> Verdict {
         if isHolding { lastHeld = now }
         if let heldSince, now - heldSince > RevocationHold.timeout { self.heldSince = nil }
-        return exchange(&tickDeadline, with: now + RevocationHold.pause) < now
-    }
-
-    /// Whether messages that arrive now may have been waiting on a stalled link. False for the length of `stall` after
-    /// each hold, so that a slow Redis cannot keep messages back for good.
-    ///
-    /// - Parameter lastRead: when the last finished read of the revocations began.
-    package func suspectsStall(lastRead: Instant, at now: Instant) -> Bool {
-        !isHolding && max(lastRead, lastHeld) + RevocationHold.stall < now
+        let wasPaused = exchange(&tickDeadline, with: now + RevocationHold.pause) < now
+        // No stall is suspected right after a hold, so that a slow Redis cannot keep messages back for good.
+        let isStalled = !isHolding && max(lastRead, lastHeld) + RevocationHold.stall < now
+        if wasPaused || isStalled && hasMessages { return .hold }
+        return isStalled || isCutOff ? .absent : .inTouch
     }
 
     package mutating func begin(at now: Instant) { heldSince = now }

@@ -52,6 +52,9 @@ package final class BackplaneRouter {
     /// The servers that have slots. Never empty.
     package var masters: [BackplaneServer] { table.servers.filter { $0.slotCount > 0 } }
 
+    /// The links to all masters are up.
+    package var isUp: Bool { table.servers.allSatisfy { $0.slotCount == 0 || $0.isUp } }
+
     /// What is wrong with the topology as a whole.
     package var problem: String? {
         func database(_ deployment: String) -> Substring { deployment.prefix { $0 != "/" } }

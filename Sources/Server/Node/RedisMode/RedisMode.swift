@@ -95,19 +95,11 @@ extension NodeService {
             shards: runtimes.map(\.gateway),
             logger: logger
         )
-        for runtime in runtimes { _ = runtime.inbox.post(.call { $0.revocations = revocations }) }
+        for runtime in runtimes { runtime.watch(adapter, revocations: revocations) }
         let follower = await revocations.follow()
-        let outages = Task {
-            while settings.isPubSubEnabled {
-                try await Task.sleep(for: .seconds(1))
-                guard await !bridge.status().isUp else { continue }
-                for runtime in runtimes { runtime.shard.loop.execute { runtime.hub.noteAbsence() } }
-            }
-        }
         parts.add(.fence) {
             watch.cancel()
             follower.cancel()
-            outages.cancel()
         }
         let peers = RedisSessionPeers(
             bridge: bridge,

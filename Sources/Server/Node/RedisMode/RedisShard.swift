@@ -4,6 +4,7 @@ import Hubs
 import NIOCore
 import NodeLimits
 import Primitives
+import RedisAdapter
 import RedisBackplane
 import Sessions
 
@@ -25,8 +26,9 @@ final class RedisShard: @unchecked Sendable {
     /// Messages from Redis since the hub's last turn.
     private var told: [HubMessage] = []
     private var hold = RevocationHold(at: MonotonicClock.now())
-    /// Nil until the node has started.
-    var revocations: RedisRevocations?
+    /// Both are nil until the node has started.
+    private var revocations: RedisRevocations?
+    private var adapter: RedisAdapter?
 
     /// Can be called on any thread. Everything else happens on the loop, beginning with `start`.
     init(shard: Shard, hub: Hub, gateway configuration: GatewayConfiguration, descriptors: DescriptorReserve) {
@@ -62,6 +64,11 @@ final class RedisShard: @unchecked Sendable {
         shard.setNeeds(.step)
     }
 
+    /// Lets the shard notice when the node loses touch with Redis. Can be called from any thread.
+    func watch(_ adapter: RedisAdapter, revocations: RedisRevocations) {
+        _ = inbox.post(.call { ($0.adapter, $0.revocations) = (adapter, revocations) })
+    }
+
     /// Passes a message from Redis to the hub. Can be called from any thread.
     func deliver(_ message: HubMessage) {
         guard shard.loop.inEventLoop else {
@@ -92,11 +99,14 @@ final class RedisShard: @unchecked Sendable {
     private func step(_ ask: ([RoomRequest]) -> Void) {
         let now = MonotonicClock.now()
         hub.advance(now: now, wall: WallClock.now())
-        let wasPaused = hold.noteTurn(at: now)
-        if wasPaused { beginHold() }
-        let isStalled = hold.suspectsStall(lastRead: revocations?.lastRead ?? now, at: now)
-        if isStalled, !told.isEmpty { beginHold() }
-        if wasPaused || isStalled, revocations != nil { hub.noteAbsence() }
+        let verdict = hold.noteTurn(
+            at: now,
+            lastRead: revocations?.lastRead ?? now,
+            hasMessages: !told.isEmpty,
+            isCutOff: adapter?.isCutOff ?? false
+        )
+        if verdict == .hold { beginHold() }
+        if verdict != .inTouch, adapter != nil { hub.noteAbsence() }
         hub.defersInputAfter = hold.defersInputAfter
         hub.budget.renewForTurn()
         defer { if hub.budget.needsTurn { shard.setNeeds(.step) } }
