@@ -54,6 +54,24 @@ import Testing
         #expect(heard() == ["a", "b", "c"].map { "best:\($0) ends at 0-0" })
     }
 
+    @Test("beyond 10,000 waiting rooms, a subscription starts at once")
+    func manyRooms() {
+        for number in 0...10_001 { register("\(number)") }
+        #expect(heard() == ["best:10001"])
+    }
+
+    @Test("a subscription starts early if the messages that wait for it take too much memory")
+    func manyBytes() {
+        let payload = String(repeating: "1", count: scene.core.settings.queueBytes * 2 / 5)
+        register("a", "b")
+        for room in ["a", "b"] { scene.message("chat_system:best:\(room)", payload) }
+        #expect(heard().isEmpty)
+        scene.message("chat_system:best:a", payload)
+        #expect(heard().map { $0.prefix(6) } == ["best:a", "111111", "111111"])
+        scene.message("chat_system:best:b", payload)
+        #expect(heard().isEmpty)
+    }
+
     @Test("after a failure, the subscription starts at once", arguments: [nil, .error("BUSY x")] as [RESPValue?])
     func failure(reply: RESPValue?) {
         register("a")

@@ -22,6 +22,8 @@ final class PubSubRooms {
     private var unconfirmed: [[UInt8]: [(hub: Int, room: RoomName)]] = [:]
     /// Registrations that are waiting for `resume`, with the messages that have arrived meanwhile.
     private var held: [Registration: [Publication]] = [:]
+    /// Above `queueBytes`, a registration that gets another message is resumed.
+    private var heldBytes = 0
     private var queue: PublishQueue
     /// Nothing is published before this time, because the server was busy.
     private var pausedUntil = Instant.zero
@@ -86,10 +88,18 @@ final class PubSubRooms {
 
     /// Does nothing if the hub has left the room, or the room has moved to another server.
     func resume(_ registration: Registration) {
-        guard let publications = held.removeValue(forKey: registration) else { return }
+        guard let publications = stopHolding(registration) else { return }
         let (hub, room) = (registration.hub, registration.room)
         register(hub: hub, for: room)
         if !publications.isEmpty { context.notify(hub, .publications(room, epoch: 0, publications)) }
+    }
+
+    @discardableResult
+    private func stopHolding(_ registration: Registration) -> [Publication]? {
+        let publications = held.removeValue(forKey: registration)
+        for publication in publications ?? [] { heldBytes -= publication.body.count }
+        assert(!held.isEmpty || heldBytes == 0)
+        return publications
     }
 
     /// Like `register`, but the hub gets no confirmation. Returns whether Redis already sends the room's messages.
@@ -113,7 +123,7 @@ final class PubSubRooms {
 
     func unregister(hub: Int, from room: RoomName) {
         guard var hubs = interest[room] else { return }
-        held[Registration(hub: hub, room: room)] = nil
+        stopHolding(Registration(hub: hub, room: room))
         hubs.removeAll { $0 == hub }
         interest[room] = hubs.isEmpty ? nil : hubs
         guard hubs.isEmpty, !usesPattern else { return }
@@ -269,8 +279,12 @@ final class PubSubRooms {
         context.counters.broadcasts += 1
         let publication = Publication(offset: 0, timestamp: context.wall, body: body)
         for hub in hubs {
-            if !held.isEmpty, held[Registration(hub: hub, room: room)]?.append(publication) != nil { continue }
-            context.notify(hub, .publications(room.compacted(), epoch: 0, [publication]))
+            if !held.isEmpty, held[Registration(hub: hub, room: room)]?.append(publication) != nil {
+                heldBytes += body.count
+                if heldBytes > context.settings.queueBytes { resume(Registration(hub: hub, room: room.compacted())) }
+            } else {
+                context.notify(hub, .publications(room.compacted(), epoch: 0, [publication]))
+            }
         }
     }
 }

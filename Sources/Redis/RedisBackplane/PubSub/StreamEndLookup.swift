@@ -9,6 +9,8 @@ import Rooms
 /// subscribers are owed, whatever the nodes' clocks say. If Redis does not answer soon, they start without it.
 final class StreamEndLookup {
     private static let timeout = Interval.milliseconds(500)
+    /// The most rooms in one request. Further registrations start without a position, as after a timeout.
+    private static let roomLimit = 10_000
 
     private let context: BackplaneContext
     private let pubSub: PubSubRooms
@@ -32,6 +34,7 @@ final class StreamEndLookup {
         guard !isDenied else { return pubSub.register(hub: hub, for: room) }
         let registration = PubSubRooms.Registration(hub: hub, room: room.compacted())
         pubSub.hold(registration)
+        guard queued.count < Self.roomLimit else { return giveUp([registration]) }
         queued.append(registration)
         advance()
     }
