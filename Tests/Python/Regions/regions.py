@@ -346,10 +346,7 @@ def readers(east):
     until(lambda: east.history("short0")[0] != positions[0]["epoch"])
 
     def receive(text):
-        # A forced promotion announces a gap in the connection's other rooms, which are empty.
-        while '"gap"' in (frame := plain.recv(30)):
-            assert json.loads(frame)["room"] != "inbox"
-        assert subscriber.get_message(timeout=30)["data"] == frame == json.dumps(text)
+        assert subscriber.get_message(timeout=30)["data"] == plain.recv(30) == json.dumps(text)
 
     position = east.publish("inbox", "first")
     receive("first")
@@ -358,6 +355,9 @@ def readers(east):
         offset = connection.getresponse().headers["Stream-Next-Offset"]
     east.kill()
     west.promote("--force")
+    # Nothing shows that the connection's empty rooms were not used and deleted meanwhile.
+    notices = [json.loads(plain.recv(30)) for _ in range(2)]
+    assert {(each["type"], each["room"]) for each in notices} == {("gap", "#ann"), ("gap", "ws_broadcast")}
     west.publish("inbox", "second")
     receive("second")
     assert west.http(8000, f"/streams/inbox?offset={offset}") == (200, '["second"]')
