@@ -30,7 +30,7 @@ package final class Backplane {
     private let appender: StreamAppender
     private let fetcher: StreamFetcher
     private let cursors: CursorWriter
-    private let scan: ExpiryScan
+    private let scan: StreamScan
     private let calls: CallChannel
     private var nextSweep = Instant.zero
     /// A fatal error has left its command unanswered, so later replies would be matched to the wrong commands.
@@ -57,7 +57,7 @@ package final class Backplane {
         appender = StreamAppender(context, rooms: streams, retention: retention)
         fetcher = StreamFetcher(context, rooms: streams, renewal: renewal)
         cursors = CursorWriter(context)
-        scan = ExpiryScan(context)
+        scan = StreamScan(context, renewal: renewal)
     }
 
     package var output: [BackplaneDirective] {
@@ -233,8 +233,9 @@ package final class Backplane {
     }
 
     /// The slot's keys are migrating from another master, or have done so.
-    func noteMigration(of slot: Int, from source: Backplane) {
-        if source.context.isUp { history.noteMigration(of: slot, from: source.history.id) }
+    func noteMigration(of slot: Int, from source: Backplane, at now: Instant) {
+        history.noteMigration(of: slot, from: source.history, at: now)
+        scan.requestPass()
     }
 
     func use(localTag: String?) { context.localTag = localTag }
@@ -348,6 +349,11 @@ package final class Backplane {
                 guard history.onReply(to: query, value) else { return }
                 if context.isUp { streams.reopenAll() } else { finishRestoringIfReady() }
             case .historyPoll: history.onPollReply(value)
+            case .clusterNodes: history.onClusterNodes(value)
+            case .configEpoch(let sentAt):
+                guard history.onConfigEpoch(value, sentAt: sentAt) else { return }
+                scan.requestPass()
+                if context.isUp { streams.reopenAll() }
             case .append(let append): appender.onAppendReply(value, for: append)
             case .idempotencyCheck(let append): appender.onCheckReply(value, for: append)
             case .redirectable(let command): if value.isRedirect { context.sendByKey([command], for: .ignored) }
@@ -387,6 +393,7 @@ package final class Backplane {
         case .fetch(let attempt, let lineage): fetcher.onReply(to: attempt, lineage: lineage, values)
         case .renewal(let room, .open): onRenewed(room, values)
         case .renewal(_, .fetch(let attempt)): fetcher.onRenewed(attempt, values)
+        case .renewal(_, .scan): scan.onRenewed()
         case .oldest(let rooms): retention.onOldestEntries(of: rooms, values)
         case .expired(let rooms): retention.onPage(ofFirst: rooms, values)
         case .scan(let step): scan.onReply(to: step, values)
@@ -408,6 +415,8 @@ package final class Backplane {
         guard case .renewal(let name, let continuation)? = context.poolPurpose(of: id), values.count == 3 else {
             return [RESPCommand("UNWATCH")]
         }
+        // The stream has moved on or expired, and the scan must not create it.
+        if case .scan = continuation, EpochRenewal.isMissing(values) { return [RESPCommand("UNWATCH")] }
         let room: StreamRoom? = if case .open = continuation { streams[name] } else { nil }
         return context.prepared(transaction: renewal.transaction(for: name, replies: values, room: room))
     }
@@ -426,7 +435,8 @@ package final class Backplane {
             return failOpening(room, replies: values)
         }
         // The room stays in the `opening` state until the renewal has finished.
-        guard !renewal.isNeeded(for: stream, room: room) else { return renewal.start(for: name, then: .open) }
+        guard !renewal.isNeeded(for: stream, of: name, room: room) else { return renewal.start(for: name, then: .open) }
+        if let update = renewal.stampUpdate(for: stream, of: name) { context.sendOnPool([update], for: .ignored) }
         let lastEpoch = room.epoch
         room.finishOpening(stream, at: context.now)
         retention.onOpened(room, stream)

@@ -163,7 +163,7 @@ final class BackplaneContext {
     var hasPoolRequests: Bool {
         poolRequests.values.contains {
             switch $0 {
-            case .scan, .newest, .streamEnds: false
+            case .scan, .renewal(_, .scan), .newest, .streamEnds: false
             default: true
             }
         }
@@ -195,6 +195,8 @@ enum PublisherPurpose {
     case idempotencyCheck(Append)
     case history(HistoryMonitor.Query)
     case historyPoll
+    case clusterNodes
+    case configEpoch(sentAt: Instant)
     /// The reply only matters if it is a redirect.
     case redirectable(RESPCommand)
     case ignored
@@ -220,7 +222,7 @@ enum PoolPurpose {
     case oldest([RoomName])
     /// Reads a page of the oldest messages of the first of these rooms. The others are trimmed afterwards.
     case expired(ArraySlice<RoomName>)
-    case scan(ExpiryScan.Step)
+    case scan(StreamScan.Step)
     /// Reads the newest stored message of each of these best-effort rooms.
     case newest([RoomName])
     /// The same for the rooms that hubs are registering.

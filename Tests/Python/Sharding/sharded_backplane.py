@@ -1,6 +1,6 @@
 """Keeps Redis mode under load while its masters are resharded, replaced and killed, and checks what clients see.
 
-Usage: sharded_backplane.py VENCEJO REDIS_SERVER resharding|failover|independent|classes|mistakes
+Usage: sharded_backplane.py VENCEJO REDIS_SERVER resharding|round_trip|failover|independent|classes|mistakes
 """
 
 import asyncio
@@ -68,7 +68,7 @@ class Client:
 
     def on_subscribed(self, room: str, result: Json) -> None:
         offset = result.get("offset", 0)
-        if result.get("recovered"):
+        if result.get("recovered") and room in self.positions:
             offset = self.positions[room]["offset"]
         elif room in self.positions:
             self.gaps.add(room)
@@ -228,6 +228,62 @@ async def resharding(root: Path) -> None:
     await nodes.report(0)
 
 
+async def round_trip(root: Path) -> None:
+    """A room returns from a master that has lost its messages, while no node runs. Its consumer gets a gap."""
+    cluster = Cluster(REDIS, root)
+    home, _ = await cluster.add_shard(0, 16383)
+    away, _ = await cluster.add_shard()
+    await cluster.settle()
+    moved, stayed = STORED[:2]
+
+    async def start() -> tuple[Nodes, Client]:
+        nodes = Nodes(VENCEJO, root, "cluster", [home])
+        await nodes.report(0, "REDIS MASTER")
+        return nodes, await Client.connect(nodes.gateways[0])
+
+    async def recovers(client: Client, room: str) -> bool:
+        result = (await client.ask("subscribe", channel=room, ack={"cursor": "c"}))["subscribe"]
+        return bool(result.get("recovered"))
+
+    def stamps() -> list[str]:
+        groups = [dict(zip(row[::2], row[1::2], strict=True)) for row in home("XINFO", "GROUPS", key(stayed))]
+        return [group["last-delivered-id"] for group in groups if group["name"].startswith("history:")]
+
+    nodes, client = await start()
+    for room in (moved, stayed):
+        await recovers(client, room)
+        position = (await client.ask("publish", channel=room, data=1))["publish"]
+        await client.ask("ack", channel=room, **position)
+    await until(lambda: all("consumer:c" in str(home("XINFO", "GROUPS", key(room))) for room in STORED[:2]), "cursors")
+    await client.socket.close()
+    nodes.stop()
+
+    # These nodes do not use the room that stays, but see its master import a slot.
+    nodes, client = await start()
+    before = stamps()
+    for target in (away, home):
+        await migrate(cluster, STORED[2], target)
+        await asyncio.sleep(2)
+    await until(lambda: stamps() != before, "the unused stream gets a new stamp")
+    await client.socket.close()
+    nodes.stop()
+    nodes, client = await start()
+    assert await recovers(client, stayed)
+
+    await migrate(cluster, moved, away)
+    away("SAVE")
+    assert "publish" in await client.ask("publish", channel=moved, data="lost")
+    await client.socket.close()
+    nodes.stop()
+    cluster.servers.pop().kill()
+    away.kill()
+    away.start()
+    await until(lambda: away("XLEN", key(moved)) == 1, "the master has read its snapshot")
+    await migrate(cluster, moved, home)
+    nodes, client = await start()
+    assert not await recovers(client, moved)
+
+
 async def failover(root: Path) -> None:
     cluster, shards, nodes = await start_cluster(root)
     load = await Load().start(nodes)
@@ -310,8 +366,8 @@ async def mistakes(root: Path) -> None:
 
 with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as directory:
     try:
-        scenarios = {function.__name__: function for function in (resharding, failover, independent, classes, mistakes)}
-        asyncio.run(scenarios[SCENARIO](Path(directory)))
+        scenarios = (resharding, round_trip, failover, independent, classes, mistakes)
+        asyncio.run({function.__name__: function for function in scenarios}[SCENARIO](Path(directory)))
     except Exception:
         for path in Path(directory).glob("node-*.log"):
             print(*path.read_text().splitlines()[-25:], sep="\n")

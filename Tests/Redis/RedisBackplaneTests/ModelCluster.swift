@@ -17,9 +17,13 @@ final class ModelCluster {
     /// The target of a migration.
     var importer: Int?
     var dropsSignals = false
+    var deniesNodeList = false
     /// This slot belongs to a master without an address.
     var lostSlot: Int?
     private(set) var owner = 1
+    /// Paused nodes get no ticks.
+    var isPaused = false
+    private var configEpochs = [1: 1]
     private(set) var nodes: [RoutedNode] = []
     private var subscriptions: [Subscription] = []
     private var queues: [(server: BackplaneServer, connection: String, steps: [() -> Void])] = []
@@ -37,7 +41,7 @@ final class ModelCluster {
     func run(_ milliseconds: Int, steps: Int = 10_000) {
         for _ in 0..<milliseconds / 10 {
             now = now + .milliseconds(10)
-            for node in nodes { node.tick(now) }
+            for node in nodes where !isPaused { node.tick(now) }
             for _ in 0..<steps {
                 for node in nodes { node.settle() }
                 queues.removeAll { $0.steps.isEmpty }
@@ -64,6 +68,15 @@ final class ModelCluster {
 
     // MARK: Administration
 
+    func restartNodes() {
+        (queues, subscriptions) = ([], [])
+        nodes = [RoutedNode(1, self, now: now), RoutedNode(2, self, now: now)]
+        run(100)
+    }
+
+    /// As when the master imports any slot.
+    func raiseConfigEpoch(of port: Int) { configEpochs[port] = (configEpochs.values.max() ?? 0) + 1 }
+
     func migrate(_ pattern: String) {
         guard let source = masters[owner], let target = importer.flatMap({ masters[$0] }) else { return }
         for key in source("KEYS \(pattern)").elements?.compactMap(\.text) ?? [] {
@@ -79,6 +92,7 @@ final class ModelCluster {
         for old in subscriptions where old.server.address.port != port { push("sunsubscribe", old, .integer(0)) }
         subscriptions.removeAll { $0.server.address.port != port }
         owner = port
+        raiseConfigEpoch(of: port)
         importer = nil
     }
 
@@ -112,6 +126,14 @@ final class ModelCluster {
         if let redirect = redirect(command, at: port, isAsking: command != marked) { return redirect }
         switch command.name {
         case "WATCH", "UNWATCH": return .simple("OK")
+        case "CLUSTER" where command.arguments[1].bytes.elementsEqual("INFO".utf8):
+            return text("cluster_my_epoch:\(configEpochs[port] ?? 0)")
+        case "CLUSTER" where command.arguments[1].bytes.elementsEqual("NODES".utf8):
+            guard !deniesNodeList else { return .error("NOPERM cluster|nodes") }
+            let slot = HashSlot.slot(of: "room:r".utf8)
+            return text(
+                "id [::1]:1@2 myself,master " + (port == owner && importer != nil ? "[\(slot)->-x]" : "[\(slot)-<-x]")
+            )
         case "CLUSTER": return slots
         case "SPUBLISH":
             let channel = Array(command.arguments[1].bytes)

@@ -15,6 +15,7 @@ final class ModelRedis {
     var run: String
     var isReplica = false
     var isLogged = false
+    var loadedKeys = 0
     /// `INFO` and `CONFIG` are refused.
     var isSilent = false
     private static let commands = Dictionary(uniqueKeysWithValues: Command.onKeys.map { ($0.name, $0) })
@@ -45,7 +46,7 @@ final class ModelRedis {
 
     private var info: String {
         "# Server\r\nrun_id:\(run)\r\n# Replication\r\nrole:\(isReplica ? "slave" : "master")\r\n"
-            + "master_replid:\(id)\r\nmaster_replid2:\(former)\r\n"
+            + "master_replid:\(id)\r\nmaster_replid2:\(former)\r\nrdb_last_load_keys_loaded:\(loadedKeys)\r\n"
     }
     var history: ServerHistory { ServerHistory(info: info) }
 

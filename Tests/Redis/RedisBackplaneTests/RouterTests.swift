@@ -139,57 +139,6 @@ import Testing
         #expect(try #require(node.fetch("r")).head.epoch > before.epoch && node.router.replacedMasters == 1)
     }
 
-    @Test(
-        "a consumer gets no gap if its room has only moved, and the new master was never a replica",
-        arguments: [
-            ["move"], ["move", "move"], ["move and kill"], ["promote"], ["move to replica"], ["move", "promote"],
-            ["promote", "move"],
-        ]
-    )
-    func consumerAfterMoves(steps: [String]) throws {
-        let cluster = ModelCluster(seed: 1)
-        let node = cluster.nodes[0]
-        node.router.receive(publish("r", 1))
-        var epoch = try #require(node.fetch("r")).head.epoch
-        let update = CursorUpdate(room: RoomName("r"), consumer: [99], position: Position(epoch: epoch, offset: 1))
-        node.router.receive(.acknowledge(partition, update, isUrgent: true))
-        cluster.run(100)
-        for (index, step) in steps.enumerated() {
-            let port = index + 2
-            cluster.masters[port] = ModelRedis("h\(port)")
-            if step == "promote" { cluster.masters[port] = cluster.masters[cluster.owner]?.replica("p\(port)") }
-            if step == "move to replica" { cluster.masters[port] = ModelRedis("other").replica("p\(port)") }
-            if step == "promote" || step == "move to replica" { cluster.masters[port]?.promote("h\(port)") }
-            cluster.importer = step == "promote" ? nil : port
-            cluster.migrate("*")
-            if step == "move and kill" { cluster.killOwner() }
-            cluster.assign(to: port)
-            // A request makes the node follow a redirect.
-            _ = node.fetch("r")
-            cluster.run(3000)
-            let reply = try #require(node.fetch("r", consumer: "c"))
-            #expect(reply.cursor == 1 && reply.head.epoch > epoch)
-            #expect(reply.isCursorOfFormerEpoch == steps[...index].contains { $0 != "move" })
-            epoch = reply.head.epoch
-        }
-    }
-
-    @Test("a migration vouches neither for other slots, nor for a later history of the server")
-    func trustInMigration() {
-        let context = BackplaneContext(settings: BackplaneSettings(), now: .zero, wall: 0)
-        let (history, key) = (HistoryMonitor(context), Array("k".utf8))
-        func connect(_ id: String) {
-            history.onConnected(to: "b", witness: nil)
-            _ = history.onReply(to: .replication, text("master_replid:\(id)"))
-        }
-        history.noteMigration(of: Int(HashSlot.slot(of: key)), from: "a")
-        connect("b")
-        #expect(history.hasImported(key, from: "a"))
-        #expect(!history.hasImported(key + key, from: "a") && !history.hasImported(key, from: "c"))
-        connect("restarted")
-        #expect(!history.hasImported(key, from: "a"))
-    }
-
     @Test("only the rooms of a master without an address fall back, until it has one", arguments: [true, false])
     func masterWithoutAddress(isLostAtStart: Bool) {
         let slot = Int(HashSlot.slot(of: Array("chat_system:best:a".utf8)))

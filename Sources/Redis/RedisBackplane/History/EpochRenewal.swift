@@ -14,6 +14,7 @@ struct EpochRenewal {
     enum Continuation {
         case open
         case fetch(StreamFetcher.Attempt)
+        case scan
     }
 
     /// The number of earlier epochs that a stream remembers. Each one is a failover or a crash within the stream's
@@ -30,8 +31,35 @@ struct EpochRenewal {
 
     /// Returns true if the stream's epoch belongs to another history, has lost messages, or has run out of ids. Pass
     /// `room` only if nothing is being read or appended, so that it cannot have seen a message newer than `stream`.
-    func isNeeded(for stream: StreamHead, room: StreamRoom?) -> Bool {
+    func isNeeded(for stream: StreamHead, of name: RoomName, room: StreamRoom?) -> Bool {
         stream.isOverrun || isTruncated(stream, room: room) || !history.id.isEmpty && stream.history != history.id
+            || !history.trusts(stream, in: slot(of: name))
+    }
+
+    /// Returns true if the stream needs a new epoch only because it has changed masters.
+    func isImported(_ stream: StreamHead, of name: RoomName) -> Bool {
+        !history.trusts(stream, in: slot(of: name)) && history.hasImported(stream, in: slot(of: name))
+    }
+
+    /// Returns the command that tells other nodes that the stream has stayed on its master, if it has and they need it.
+    func stampUpdate(for stream: StreamHead, of name: RoomName) -> RESPCommand? {
+        let slot = slot(of: name)
+        guard let known = stream.history, history.trusts(stream, in: slot), let stamp = history.stamp(in: slot),
+            stream.stamp.map({ $0 < stamp }) ?? true
+        else { return nil }
+        let (key, group) = (RESPArgument(context.names.stream(of: name)), StreamPosition.historyGroups + known)
+        return RESPCommand("XGROUP", "SETID", key, RESPArgument(group), RESPArgument(StreamID(0, stamp).description))
+    }
+
+    /// Only Redis Cluster has migrations.
+    private func slot(of name: RoomName) -> Int {
+        context.isCluster ? Int(HashSlot.slot(of: context.names.stream(of: name))) : 0
+    }
+
+    private func recordHistory(of name: RoomName, key: RESPArgument, epoch: StreamLineage.Epoch) -> RESPCommand {
+        let id = history.stamp(in: slot(of: name)).map { StreamID(0, $0) } ?? epoch.groupID
+        let group = RESPArgument(StreamPosition.historyGroups + history.id)
+        return RESPCommand("XGROUP", "CREATE", key, group, RESPArgument(id.description))
     }
 
     /// Returns true if these replies, of which the third is to `XINFO STREAM`, say that the stream can be created.
@@ -42,8 +70,8 @@ struct EpochRenewal {
 
     /// Returns true if the stream has lost messages that this node has seen.
     private func isTruncated(_ stream: StreamHead, room: StreamRoom?) -> Bool {
-        guard let room, room.epoch == stream.head.epoch else { return false }
-        return stream.head.next <= room.highestSeen
+        guard let room, room.epoch >= stream.head.epoch else { return false }
+        return room.epoch > stream.head.epoch || stream.head.next <= room.highestSeen
     }
 
     /// Starts an optimistic transaction by reading the stream's state. `WATCH` aborts it if another node is faster.
@@ -69,7 +97,7 @@ struct EpochRenewal {
         var commands = [RESPCommand("MULTI")]
         if isWatched, Self.isMissing(replies) {
             commands += creation(of: name, key: key, after: room?.epoch ?? 0)
-        } else if isWatched, let stream, isNeeded(for: stream, room: room) {
+        } else if isWatched, let stream, isNeeded(for: stream, of: name, room: room) {
             // The key only has to abort concurrent transactions, so it can expire.
             let watched = RESPArgument(context.names.renewal(of: name))
             commands.append(
@@ -77,7 +105,7 @@ struct EpochRenewal {
                     ? context.lifetime(of: name).touch(hasCursors: stream.hasCursors)
                     : RESPCommand("SET", watched, RESPArgument(context.settings.node), "PX", "60000")
             )
-            commands += updates(for: stream, room: room, key: key)
+            commands += updates(for: stream, of: name, room: room, key: key)
         }
         return commands + [
             RESPCommand("XINFO", "GROUPS", key), RESPCommand("XINFO", "STREAM", key), RESPCommand("EXEC"),
@@ -97,18 +125,16 @@ struct EpochRenewal {
                 RESPArgument(StreamPosition.id(Position(epoch: epoch.number, offset: 0)).description)
             ),
         ]
-        if !history.id.isEmpty {
-            commands.append(
-                RESPCommand("XGROUP", "CREATE", key, RESPArgument(StreamPosition.historyGroups + history.id), id)
-            )
-        }
+        if !history.id.isEmpty { commands.append(recordHistory(of: name, key: key, epoch: epoch)) }
         if context.policy(for: name).retentionMilliseconds > 0 {
             commands.append(context.lifetime(of: name).touch(hasCursors: false))
         }
         return commands
     }
 
-    private func updates(for stream: StreamHead, room: StreamRoom?, key: RESPArgument) -> [RESPCommand] {
+    private func updates(for stream: StreamHead, of name: RoomName, room: StreamRoom?, key: RESPArgument)
+        -> [RESPCommand]
+    {
         func group(_ verb: RESPArgument, _ name: String, _ id: StreamID? = nil) -> RESPCommand {
             RESPCommand(
                 ["XGROUP", verb, key, RESPArgument(name)] + (id.map { [RESPArgument($0.description)] } ?? [])
@@ -118,13 +144,11 @@ struct EpochRenewal {
         let old = stream.lineage
         var epoch = old.current
         var commands: [RESPCommand] = []
-        // A stream without a history is new, or was written by a program that did not store one.
-        let isTrusted = stream.history.map(history.trusts) ?? true
-        if !isTrusted || stream.isOverrun || isTruncated(stream, room: room) {
+        if !history.trusts(stream, in: slot(of: name)) || stream.isOverrun || isTruncated(stream, room: room) {
             // A stream that contains the largest possible id cannot be used any more: the server refuses all further
             // entries.
             func next(_ number: UInt64) -> UInt64 { number == .max ? number : number + 1 }
-            let number = max(context.wall, next(old.current.number), next(stream.last.milliseconds))
+            let number = max(context.wall, next(max(old.current.number, room?.epoch ?? 0, stream.last.milliseconds)))
             // Offsets continue after the surviving messages. If entries from other programs have used up the ids, a new
             // numbering starts.
             epoch = StreamLineage.Epoch(number, start: stream.isOverrun ? 0 : stream.head.next - 1)
@@ -139,15 +163,14 @@ struct EpochRenewal {
             if kept > 0 { commands.append(group("CREATE", former(old.current), old.current.groupID)) }
             // A migration spares the consumers a gap. It still starts an epoch, because a failover of this master can
             // undo the renewal, and the stream must then not reuse the ids of the lost messages.
-            let hasMoved = stream.history.map { history.hasImported(Array(key.bytes), from: $0) } ?? false
-            if hasMoved, !isTruncated(stream, room: room) {
+            if history.hasImported(stream, in: slot(of: name)), !isTruncated(stream, room: room) {
                 commands.append(group("DESTROY", StreamPosition.movesGroup))
                 commands.append(group("CREATE", StreamPosition.movesGroup, StreamID(stream.intactEpoch, number)))
             }
         }
         if !history.id.isEmpty, stream.history != history.id || epoch != old.current {
             if let known = stream.history { commands.append(group("DESTROY", StreamPosition.historyGroups + known)) }
-            commands.append(group("CREATE", StreamPosition.historyGroups + history.id, epoch.groupID))
+            commands.append(recordHistory(of: name, key: key, epoch: epoch))
         }
         return commands
     }

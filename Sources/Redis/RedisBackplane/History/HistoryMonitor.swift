@@ -17,14 +17,15 @@ final class HistoryMonitor {
     private var latest: (history: ServerHistory, server: String)?
     /// The ids of earlier histories that the current one continues without data loss.
     private var continued: Set<String> = []
-    /// By slot, the history of the master from which its keys have migrated to this one.
-    private var sources: [Int: String] = [:]
-    private var wasReplica = false
+    private var migrations = SlotMigrations()
+    /// The server has been restarted or promoted, so it may have a stream from before its latest writes.
+    private var mayHaveOldCopies = false
     private var server = ""
     /// What the previous server reports about its own history.
     private var witness: ServerHistory?
     /// The replies so far. Nil unless queries are in flight.
     private var replies: (info: String, isLogged: Bool)?
+    private var isNodeListDenied = false
     private var isPolling = false
     private var nextPoll = Instant.zero
 
@@ -33,21 +34,37 @@ final class HistoryMonitor {
     /// The id of the current history. Empty if it is unknown, as for a user who may not run `INFO`.
     var id: String { latest?.history.id ?? "" }
 
-    /// Whether the server is assumed to have every write that was acknowledged in the history `other`.
-    func trusts(_ other: String) -> Bool { id.isEmpty || other == id || continued.contains(other) }
+    /// Whether the stream is assumed to have every write that was acknowledged since its epoch started. One without a
+    /// history was written by a program that does not store any.
+    func trusts(_ stream: StreamHead, in slot: Int) -> Bool {
+        guard !id.isEmpty, let other = stream.history else { return true }
+        return (other == id || continued.contains(other)) && !migrations.mayHaveBeenAway(slot, stamp: stream.stamp)
+    }
 
-    func noteMigration(of slot: Int, from source: String) { sources[slot] = source }
+    /// See `SlotMigrations`.
+    func stamp(in slot: Int) -> UInt64? { migrations.stamp(in: slot) }
 
-    /// Whether `key` has come from the history `other` by resharding. A former replica cannot vouch for that: it may
-    /// have taken over from `other`, or from a master that had imported the key and written to it.
-    func hasImported(_ key: [UInt8], from other: String) -> Bool {
-        !wasReplica && sources[Int(HashSlot.slot(of: key))] == other
+    func noteMigration(of slot: Int, from source: HistoryMonitor, at now: Instant) {
+        let origin = source.migrations.export(
+            slot,
+            history: source.context.isUp ? source.id : nil,
+            hasLostNothing: !source.mayHaveOldCopies,
+            now: now
+        )
+        migrations.noteArrival(of: slot, from: origin)
+    }
+
+    /// Whether the stream has only changed masters since its epoch started.
+    func hasImported(_ stream: StreamHead, in slot: Int) -> Bool {
+        guard !mayHaveOldCopies, let other = stream.history else { return false }
+        return migrations.hasImported(slot, from: other, stamp: stream.stamp)
     }
 
     func onConnected(to server: String, witness: ServerHistory?) {
         self.server = server
         self.witness = witness
         isKnown = false
+        isNodeListDenied = false
         sendQueries()
     }
 
@@ -60,7 +77,9 @@ final class HistoryMonitor {
 
     private func sendQueries() {
         replies = ("", false)
-        context.sendOnPublisher(RESPCommand("INFO", "server"), for: .history(.server))
+        let sections: [RESPArgument] = context.isCluster ? ["server", "persistence"] : ["server"]
+        context.sendOnPublisher(RESPCommand(["INFO"] + sections), for: .history(.server))
+        pollMigrations()
         context.sendOnPublisher(RESPCommand("CONFIG", "GET", "append*"), for: .history(.persistence))
         context.sendOnPublisher(RESPCommand("INFO", "replication"), for: .history(.replication))
     }
@@ -102,9 +121,9 @@ final class HistoryMonitor {
             continued.insert(latest.history.id)
         } else {
             continued.removeAll()
-            if latest != nil { sources.removeAll() }
+            if latest != nil { mayHaveOldCopies = true }
         }
-        if !history.former.isEmpty { wasReplica = true }
+        if !history.former.isEmpty || latest == nil && history.hasLoadedData { mayHaveOldCopies = true }
         latest = (history, server)
         isKnown = true
     }
@@ -117,6 +136,7 @@ final class HistoryMonitor {
         guard context.now >= nextPoll, !isPolling, !id.isEmpty else { return }
         nextPoll = context.now + .seconds(1)
         isPolling = true
+        pollMigrations()
         context.sendOnPublisher(RESPCommand("INFO", "replication"), for: .historyPoll)
     }
 
@@ -130,6 +150,27 @@ final class HistoryMonitor {
         }
         // The replication ids that a Vencejo cluster reports say nothing about its history.
         if reported.id != id, id != "vencejo", replies == nil { sendQueries() }
+    }
+
+    private func pollMigrations() {
+        guard context.isCluster else { return }
+        if !isNodeListDenied { context.sendOnPublisher(RESPCommand("CLUSTER", "NODES"), for: .clusterNodes) }
+        context.sendOnPublisher(RESPCommand("CLUSTER", "INFO"), for: .configEpoch(sentAt: context.now))
+    }
+
+    func onClusterNodes(_ value: RESPValue) {
+        isNodeListDenied = value.errorText?.hasPrefix("NOPERM") == true
+        migrations.onNodes(value.text ?? "")
+    }
+
+    /// Returns true if the config epoch has changed. All streams must then be reopened.
+    func onConfigEpoch(_ value: RESPValue, sentAt: Instant) -> Bool {
+        // No stream may be read before its stamp can be checked.
+        if value.isTransient, !isKnown { context.disconnect(value.errorText ?? "") }
+        guard let epoch = RedisInfo.fields(in: value.text ?? "")["cluster_my_epoch"].flatMap({ UInt64($0) }) else {
+            return false
+        }
+        return migrations.onPoll(configEpoch: epoch, sentAt: sentAt, now: context.now)
     }
 
     private func disconnect(fromReplica replica: ServerHistory) {

@@ -20,6 +20,8 @@ package struct ServerHistory: Equatable, Sendable {
     package var source = ""
     /// Every write is on disk before it is answered: `appendonly yes` and `appendfsync always`.
     package var isLogged = false
+    /// The server has read a snapshot, or may have read an append-only file. Needs the section `persistence`.
+    private(set) var hasLoadedData = false
     /// The number of connected replicas, if the server reports it.
     private(set) var replicas: Int?
 
@@ -33,6 +35,7 @@ package struct ServerHistory: Equatable, Sendable {
         former = fields["master_replid2"] ?? ""
         if former.allSatisfy({ $0 == "0" }) { former = "" }
         replicas = fields["connected_slaves"].flatMap { Int($0) }
+        hasLoadedData = ["rdb_last_load_keys_loaded", "aof_base_size"].contains { fields[$0, default: "0"] != "0" }
         isReplica = fields["role"] == "slave"
         if let host = fields["master_host"], let port = fields["master_port"] { source = "\(host):\(port)" }
         isCluster = (fields["redis_mode"] ?? fields["server_mode"]) == "cluster" && fields["server_name"] != "vencejo"

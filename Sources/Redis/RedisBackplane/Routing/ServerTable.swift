@@ -146,14 +146,14 @@ final class ServerTable {
             finishMoves()
         } else if let room {
             if imports.count >= settings.rooms { dropImports { _, _ in true } }
-            target.core.noteMigration(of: redirect.slot, from: sender.core)
+            target.core.noteMigration(of: redirect.slot, from: sender.core, at: now)
             setImport(of: room.compacted(), to: target)
         }
     }
 
     private func move(_ slot: Int, to server: BackplaneServer) {
         if settings.topology == .cluster, !owners[slot].isStandIn { lastMoves[slot] = now }
-        if settings.topology == .cluster { server.core.noteMigration(of: slot, from: owners[slot].core) }
+        if settings.topology == .cluster { server.core.noteMigration(of: slot, from: owners[slot].core, at: now) }
         owners[slot].slotCount -= 1
         server.slotCount += 1
         owners[slot] = server

@@ -51,7 +51,8 @@ package enum StreamPosition {
     /// The prefix of the groups for earlier epochs of the same numbering. Each has the last-delivered id that
     /// `epochGroup` had during its epoch.
     package static let formerGroups = "epoch:"
-    /// The prefix of the group that names the server's history to which the epoch belongs.
+    /// The prefix of the group that names the server's history to which the epoch belongs. On Redis Cluster, its
+    /// last-delivered id is `0-<stamp>` (see `SlotMigrations`).
     package static let historyGroups = "history:"
     /// The group whose last-delivered id has two epochs, between which the room has only moved to other masters.
     package static let movesGroup = "moves"
@@ -84,6 +85,8 @@ package struct StreamHead: Equatable, Sendable {
     package let lineage: StreamLineage
     /// The server's history in which the epoch began. Nil if it is unknown.
     package let history: String?
+    /// See `SlotMigrations`.
+    let stamp: UInt64?
     /// The oldest epoch since which no message can have been lost.
     let intactEpoch: UInt64
     /// The last generated id, even if no entry has it any more.
@@ -109,6 +112,7 @@ package struct StreamHead: Equatable, Sendable {
         var current: StreamLineage.Epoch?
         var former: [StreamLineage.Epoch] = []
         var history: String?
+        var stamp: UInt64?
         var moves = StreamID(0, 0)
         for row in rows {
             guard let name = row.member("name")?.bytes, let id = row.member("last-delivered-id").flatMap(StreamID.init)
@@ -122,6 +126,7 @@ package struct StreamHead: Equatable, Sendable {
                 former.append(epoch)
             } else if name.starts(with: StreamPosition.historyGroups.utf8) {
                 history = String(decoding: name.dropFirst(StreamPosition.historyGroups.utf8.count), as: UTF8.self)
+                stamp = id.milliseconds == 0 ? id.sequence : nil
             } else if name.starts(with: RedisNames.attemptsGroup([])) {
                 attempts[Array(name)] = id
             } else if name.starts(with: RedisNames.group([])) {
@@ -139,6 +144,7 @@ package struct StreamHead: Equatable, Sendable {
         head = RoomHead(epoch: current.number, first: first, next: next)
         self.lineage = lineage
         self.history = history
+        self.stamp = stamp
         intactEpoch = moves.sequence == current.number ? moves.milliseconds : current.number
         self.last = last
         newest = stream.member("last-entry").flatMap(StreamEntry.init).map { ($0.id, $0.publication.timestamp) }

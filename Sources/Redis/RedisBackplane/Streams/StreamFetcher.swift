@@ -72,7 +72,7 @@ struct StreamFetcher {
             return fail(attempt, replies: values)
         }
         guard !values.contains(where: \.isTransient) else { return fail(attempt, with: .busy) }
-        guard !renewal.isNeeded(for: stream, room: nil) else { return renew(before: attempt) }
+        guard !renewal.isNeeded(for: stream, of: fetch.room, room: nil) else { return renew(before: attempt) }
         if let room = rooms[fetch.room], room.isBeingRead, room.epoch != stream.head.epoch { rooms.reopen(room) }
         var head = stream.head
         if let purge = context.lifetime(of: fetch.room).purge(stream, at: context.wall) {

@@ -11,7 +11,7 @@ extension RealProcesses {
             .enabled(if: RedisProcess.isInstalled, "needs redis-server"),
             .enabled(if: Python.has("redis, websockets"), "needs Python with redis and websockets"),
             .timeLimit(.minutes(10)),
-            arguments: ["resharding", "failover", "independent", "classes", "mistakes"]
+            arguments: ["resharding", "round_trip", "failover", "independent", "classes", "mistakes"]
         )
         func underLoad(_ scenario: String) async throws {
             for server in [try #require(RedisProcess.executable)] + RedisProcess.currentServers {

@@ -2,27 +2,45 @@ import Primitives
 import RESP
 import Rooms
 
-/// Visits every stream once after the node starts, and extends TTLs that were set under a shorter retention. Otherwise
-/// a room that nobody is using would be deleted too early. The scan never shortens or deletes anything.
-final class ExpiryScan {
+/// Looks after the rooms that nobody is using. It visits every stream after the node starts, and after a Redis Cluster
+/// master has gained slots.
+///
+/// The scan extends TTLs that were set under a shorter retention, or the room would be deleted too early. It also
+/// records what this node has seen of a resharding, or a node that starts later would report a gap: streams that have
+/// stayed get a new stamp (see `SlotMigrations`), and those that have arrived get a new epoch. It never shortens or
+/// deletes anything.
+final class StreamScan {
     enum Step {
         case list
         case inspect([RoomName])
-        case extend(count: Int)
+        case update(count: Int)
     }
 
     private let context: BackplaneContext
+    private let renewal: EpochRenewal
     /// Nil once all keys are listed.
     private var cursor: String? = "0"
     private var listed: [RoomName] = []
+    private var imported: [RoomName] = []
     private var isWaiting = false
+    private var needsPass = false
 
-    init(_ context: BackplaneContext) { self.context = context }
+    init(_ context: BackplaneContext, renewal: EpochRenewal) {
+        self.context = context
+        self.renewal = renewal
+    }
+
+    /// Another pass follows the current one.
+    func requestPass() { needsPass = true }
 
     /// Sends the next small request, or repeats one that has failed.
     func advance() {
         guard context.isUp, !isWaiting else { return }
-        if !listed.isEmpty {
+        if cursor == nil || cursor == "0", exchange(&needsPass, with: false) { cursor = "0" }
+        if let room = imported.popLast() {
+            isWaiting = true
+            renewal.start(for: room, then: .scan)
+        } else if !listed.isEmpty {
             let rooms = Array(listed.prefix(100))
             let commands = rooms.map { RESPArgument(context.names.stream(of: $0)) }.flatMap {
                 [RESPCommand("XINFO", "GROUPS", $0), RESPCommand("XINFO", "STREAM", $0)]
@@ -44,16 +62,24 @@ final class ExpiryScan {
             cursor = parts[0].text == "0" ? nil : parts[0].text
             listed = (parts[1].elements ?? []).compactMap { $0.bytes.flatMap(context.names.room(ofStream:)) }
         case .inspect(let rooms):
-            let commands = rooms.enumerated().compactMap { row, room -> RESPCommand? in
-                guard let stream = StreamHead(groups: values[2 * row], stream: values[2 * row + 1]) else { return nil }
+            let commands = rooms.enumerated().flatMap { row, room -> [RESPCommand] in
+                guard let stream = StreamHead(groups: values[2 * row], stream: values[2 * row + 1]) else { return [] }
+                if renewal.isImported(stream, of: room) { imported.append(room) }
                 // An epoch is the time at which it began.
                 let age = context.wall - min(context.wall, stream.newest?.time ?? stream.head.epoch)
-                return context.lifetime(of: room).renewal(hasCursors: stream.hasCursors, age: age)
+                let expiry = context.lifetime(of: room).renewal(hasCursors: stream.hasCursors, age: age)
+                return [expiry, renewal.stampUpdate(for: stream, of: room)].compactMap(\.self)
             }
             if commands.isEmpty { return listed.removeFirst(rooms.count) }
-            send(commands, for: .extend(count: rooms.count))
-        case .extend(let count): listed.removeFirst(count)
+            send(commands, for: .update(count: rooms.count))
+        case .update(let count): listed.removeFirst(count)
         }
+    }
+
+    /// After a failure, the room gets its epoch when it is next used.
+    func onRenewed() {
+        isWaiting = false
+        advance()
     }
 
     /// A SCAN cursor is only valid on the server that returned it, so an unfinished scan starts over.
