@@ -51,7 +51,7 @@ package final class RedisAdapter: @unchecked Sendable {
 
     private var isSingle: Bool { settings.backplane.topology == .single }
 
-    /// Whether the link to a master was down at the last tick.
+    /// `BackplaneRouter.isCutOff` at the last tick.
     package var isCutOff: Bool { lacksMaster.load(ordering: .relaxed) }
 
     /// Starts the adapter. Call it once, on the loop. The shard must be ticking.
@@ -67,7 +67,7 @@ package final class RedisAdapter: @unchecked Sendable {
             dialer.tick(now)
             router.tick()
             runRouter()
-            lacksMaster.store(settings.isPubSubEnabled && !router.isUp, ordering: .relaxed)
+            lacksMaster.store(settings.isPubSubEnabled && router.isCutOff, ordering: .relaxed)
             shard.setNeeds(.step)
         }
         shard.setNeeds(.step)
@@ -166,7 +166,7 @@ package final class RedisAdapter: @unchecked Sendable {
             note(.fallback(attribute(reason, to: server)))
         case .refused(let reason): note(.refused(attribute(reason, to: server)))
         case .up:
-            guard !isReportedUp, router.isUp else { return }
+            guard !isReportedUp, router.masters.allSatisfy({ $0.core.link.phase == .up }) else { return }
             isReportedUp = true
             note(event)
         case .recovered: if isReportedUp { note(event) }

@@ -206,6 +206,9 @@ package final class Backplane {
 
     var roomCount: UInt64 { UInt64(streams.count + pubSub.count) }
 
+    /// The server is unreachable or does not answer. The first connection attempts do not count.
+    var isCutOff: Bool { context.isUp ? history.isPollOverdue : link.hasBeenUp || link.isFallback }
+
     func holds(_ room: RoomName, _ medium: RoomMedium) -> Bool {
         medium == .stream ? streams[room] != nil : pubSub.holds(room)
     }
@@ -346,7 +349,9 @@ package final class Backplane {
             case .publish: pubSub.onPublishReply(value)
             case .probe: linkMonitor.onProbeReply(value)
             case .history(let query):
+                let former = history.id
                 guard history.onReply(to: query, value) else { return }
+                if history.id != former { scan.requestPass() }
                 if context.isUp { streams.reopenAll() } else { finishRestoringIfReady() }
             case .historyPoll: history.onPollReply(value)
             case .clusterNodes: history.onClusterNodes(value)

@@ -76,7 +76,7 @@ import Testing
             // A request makes the node follow a redirect.
             _ = node.fetch("r")
             cluster.run(3000)
-            #expect(try hasGap() == steps[...index].contains { $0 != "move" })
+            #expect(try hasGap() == steps[...index].contains { $0 != "move" && $0 != "move and kill" })
             let next = try #require(node.fetch("r")).head.epoch
             #expect(exchange(&epoch, with: next) < next)
         }
@@ -154,6 +154,32 @@ import Testing
         cluster.run(3000)
         cluster.restartNodes()
         #expect(try !hasGap() && node.fetch("r")?.head.epoch == 1000)
+    }
+
+    @Test("there is no gap for later nodes if a running master takes a new replication id")
+    func newReplicationID() throws {
+        cluster.masters[1]?.id = "with a replica"
+        cluster.run(3000)
+        cluster.restartNodes()
+        #expect(try !hasGap() && node.fetch("r")?.head.epoch == 1000)
+    }
+
+    @Test(
+        "a stream that has migrated under an earlier version is not trusted when it returns",
+        arguments: [false, true]
+    )
+    func returnOfUnstampedStream(isScanned: Bool) throws {
+        _ = cluster.masters[1]?("XGROUP SETID \(key) history:a 1000-0")
+        cluster.isPaused = true
+        move(to: 2)
+        cluster.isPaused = !isScanned
+        if isScanned { cluster.restartNodes() }
+        cluster.run(1000)
+        cluster.isPaused = true
+        move(to: 1)
+        cluster.isPaused = false
+        if isScanned { cluster.restartNodes() } else { cluster.run(100) }
+        #expect(try hasGap())
     }
 
     @Test("a stream of an earlier version gets its stamp when a node starts")

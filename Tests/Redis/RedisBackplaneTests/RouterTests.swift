@@ -139,6 +139,21 @@ import Testing
         #expect(try #require(node.fetch("r")).head.epoch > before.epoch && node.router.replacedMasters == 1)
     }
 
+    @Test("a node is cut off while a master is silent or gone, but not while it first connects")
+    func cutOff() {
+        let cluster = ModelCluster(seed: 1)
+        let router = cluster.nodes[0].router
+        #expect(!RoutedNode(3, cluster, now: .zero).router.isCutOff)
+        cluster.run(1300, steps: 0)
+        #expect(!router.isCutOff)
+        cluster.run(300, steps: 0)
+        #expect(router.isCutOff)
+        cluster.run(10)
+        #expect(!router.isCutOff)
+        cluster.killOwner()
+        #expect(router.isCutOff)
+    }
+
     @Test("only the rooms of a master without an address fall back, until it has one", arguments: [true, false])
     func masterWithoutAddress(isLostAtStart: Bool) {
         let slot = Int(HashSlot.slot(of: Array("chat_system:best:a".utf8)))

@@ -42,7 +42,7 @@ package struct RevocationHold: Sendable {
     /// - Parameters:
     ///   - lastRead: when the last finished read of the revocations began.
     ///   - hasMessages: messages from Redis are waiting for the hub.
-    ///   - isCutOff: the link to a master is down. The reconnect begins a hold.
+    ///   - isCutOff: a master is unreachable or does not answer.
     package mutating func noteTurn(at now: Instant, lastRead: Instant, hasMessages: Bool, isCutOff: Bool) -> Verdict {
         if isHolding { lastHeld = now }
         if let heldSince, now - heldSince > RevocationHold.timeout { self.heldSince = nil }

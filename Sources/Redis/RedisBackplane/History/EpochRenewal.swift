@@ -36,17 +36,20 @@ struct EpochRenewal {
             || !history.trusts(stream, in: slot(of: name))
     }
 
-    /// Returns true if the stream needs a new epoch only because it has changed masters.
-    func isImported(_ stream: StreamHead, of name: RoomName) -> Bool {
-        !history.trusts(stream, in: slot(of: name)) && history.hasImported(stream, in: slot(of: name))
+    /// Returns true if the stream needs a renewal, and this node can vouch that it has lost nothing.
+    func canRenewWithoutGap(_ stream: StreamHead, of name: RoomName) -> Bool {
+        let slot = slot(of: name)
+        guard history.trusts(stream, in: slot) else { return history.hasImported(stream, in: slot) }
+        return isNeeded(for: stream, of: name, room: nil) && !stream.isOverrun
     }
 
-    /// Returns the command that tells other nodes that the stream has stayed on its master, if it has and they need it.
+    /// Returns the command that tells other nodes that the stream has stayed on its master, if they need to be told.
+    /// A stream that is not trusted and has no stamp gets the oldest one, in case it returns to its former master.
     func stampUpdate(for stream: StreamHead, of name: RoomName) -> RESPCommand? {
         let slot = slot(of: name)
-        guard let known = stream.history, history.trusts(stream, in: slot), let stamp = history.stamp(in: slot),
-            stream.stamp.map({ $0 < stamp }) ?? true
-        else { return nil }
+        guard let known = stream.history, let current = history.stamp(in: slot) else { return nil }
+        let stamp = history.trusts(stream, in: slot) ? current : 0
+        if let old = stream.stamp, old >= stamp { return nil }
         let (key, group) = (RESPArgument(context.names.stream(of: name)), StreamPosition.historyGroups + known)
         return RESPCommand("XGROUP", "SETID", key, RESPArgument(group), RESPArgument(StreamID(0, stamp).description))
     }

@@ -47,7 +47,7 @@ final class HistoryMonitor {
     func noteMigration(of slot: Int, from source: HistoryMonitor, at now: Instant) {
         let origin = source.migrations.export(
             slot,
-            history: source.context.isUp ? source.id : nil,
+            history: source.id,
             hasLostNothing: !source.mayHaveOldCopies,
             now: now
         )
@@ -139,6 +139,9 @@ final class HistoryMonitor {
         pollMigrations()
         context.sendOnPublisher(RESPCommand("INFO", "replication"), for: .historyPoll)
     }
+
+    /// The server has left a poll unanswered for half a second.
+    var isPollOverdue: Bool { isPolling && context.now + .milliseconds(500) > nextPoll }
 
     func onPollReply(_ value: RESPValue) {
         isPolling = false

@@ -23,6 +23,8 @@ struct SlotMigrations {
     private var configEpoch: UInt64?
     /// The config epoch since which no migration has been missed.
     private var watchedSince: UInt64 = 0
+    /// The stamp that is assumed for streams of versions before 0.6.0: the first config epoch that this node has seen.
+    private var assumedStamp: UInt64 = 0
     private var lastPoll = Instant.zero
     /// After an interruption, the slot map needs time to catch up too.
     private var catchesUpUntil = Instant.zero
@@ -35,7 +37,7 @@ struct SlotMigrations {
     mutating func onPoll(configEpoch reported: UInt64, sentAt: Instant, now: Instant) -> Bool {
         let wasWatching = now - exchange(&lastPoll, with: sentAt) <= Self.watchTimeout
         guard let previous = exchange(&configEpoch, with: reported) else {
-            watchedSince = reported
+            (watchedSince, assumedStamp) = (reported, reported)
             return false
         }
         if !wasWatching { catchesUpUntil = now + Self.watchTimeout }
@@ -59,13 +61,11 @@ struct SlotMigrations {
 
     /// Notes that the slot is leaving, and returns what its next owner needs to know.
     ///
-    /// - Parameters:
-    ///   - history: nil unless the link is up, because the master may have restarted.
-    ///   - hasLostNothing: this master still has all that it has written to the streams it imported.
-    mutating func export(_ slot: Int, history: String?, hasLostNothing: Bool, now: Instant) -> Origin {
+    /// - Parameter hasLostNothing: this master still has all that it has written to the streams it imported.
+    mutating func export(_ slot: Int, history: String, hasLostNothing: Bool, now: Instant) -> Origin {
         guard let configEpoch else { return Origin(configEpoch: 0) }
         leaving.insert(slot)
-        guard let history, now - lastPoll <= Self.watchTimeout, now >= catchesUpUntil else {
+        guard now - lastPoll <= Self.watchTimeout, now >= catchesUpUntil else {
             return Origin(configEpoch: configEpoch)
         }
         let earlier = hasLostNothing ? origins[slot]?.histories ?? [:] : [:]
@@ -82,9 +82,8 @@ struct SlotMigrations {
         origins[slot]?.histories[history].map { $0 <= stamp ?? .max } ?? false
     }
 
-    /// - Parameter stamp: nil if a version before 0.6.0 has started the stream's epoch.
     func mayHaveBeenAway(_ slot: Int, stamp: UInt64?) -> Bool {
-        configEpoch != nil && (stamp ?? watchedSince) < oldestValidStamp(in: slot)
+        configEpoch != nil && (stamp ?? assumedStamp) < oldestValidStamp(in: slot)
     }
 
     /// The stamp for a stream that is here now. During an import, the master has yet to raise its own config epoch.

@@ -52,8 +52,8 @@ package final class BackplaneRouter {
     /// The servers that have slots. Never empty.
     package var masters: [BackplaneServer] { table.servers.filter { $0.slotCount > 0 } }
 
-    /// The links to all masters are up.
-    package var isUp: Bool { table.servers.allSatisfy { $0.slotCount == 0 || $0.isUp } }
+    /// A master is unreachable or does not answer.
+    package var isCutOff: Bool { table.servers.contains { $0.slotCount > 0 && $0.core.isCutOff } }
 
     /// What is wrong with the topology as a whole.
     package var problem: String? {

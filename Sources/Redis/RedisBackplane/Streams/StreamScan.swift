@@ -2,13 +2,12 @@ import Primitives
 import RESP
 import Rooms
 
-/// Looks after the rooms that nobody is using. It visits every stream after the node starts, and after a Redis Cluster
-/// master has gained slots.
+/// Looks after the rooms that nobody is using. It visits every stream after the node starts, after the server's history
+/// changes, and after a Redis Cluster master gains slots.
 ///
 /// The scan extends TTLs that were set under a shorter retention, or the room would be deleted too early. It also
-/// records what this node has seen of a resharding, or a node that starts later would report a gap: streams that have
-/// stayed get a new stamp (see `SlotMigrations`), and those that have arrived get a new epoch. It never shortens or
-/// deletes anything.
+/// records in each stream that a planned failover or a resharding has lost nothing, because a node that starts later
+/// could not tell, and would report a gap. It deletes nothing.
 final class StreamScan {
     enum Step {
         case list
@@ -21,7 +20,7 @@ final class StreamScan {
     /// Nil once all keys are listed.
     private var cursor: String? = "0"
     private var listed: [RoomName] = []
-    private var imported: [RoomName] = []
+    private var renewable: [RoomName] = []
     private var isWaiting = false
     private var needsPass = false
 
@@ -37,7 +36,7 @@ final class StreamScan {
     func advance() {
         guard context.isUp, !isWaiting else { return }
         if cursor == nil || cursor == "0", exchange(&needsPass, with: false) { cursor = "0" }
-        if let room = imported.popLast() {
+        if let room = renewable.popLast() {
             isWaiting = true
             renewal.start(for: room, then: .scan)
         } else if !listed.isEmpty {
@@ -64,7 +63,7 @@ final class StreamScan {
         case .inspect(let rooms):
             let commands = rooms.enumerated().flatMap { row, room -> [RESPCommand] in
                 guard let stream = StreamHead(groups: values[2 * row], stream: values[2 * row + 1]) else { return [] }
-                if renewal.isImported(stream, of: room) { imported.append(room) }
+                if renewal.canRenewWithoutGap(stream, of: room) { renewable.append(room) }
                 // An epoch is the time at which it began.
                 let age = context.wall - min(context.wall, stream.newest?.time ?? stream.head.epoch)
                 let expiry = context.lifetime(of: room).renewal(hasCursors: stream.hasCursors, age: age)
@@ -76,7 +75,7 @@ final class StreamScan {
         }
     }
 
-    /// After a failure, the room gets its epoch when it is next used.
+    /// After a failure, the stream is renewed when its room is next used.
     func onRenewed() {
         isWaiting = false
         advance()
