@@ -57,7 +57,7 @@ package final class Backplane {
         appender = StreamAppender(context, rooms: streams, retention: retention)
         fetcher = StreamFetcher(context, rooms: streams, renewal: renewal)
         cursors = CursorWriter(context)
-        scan = StreamScan(context, renewal: renewal)
+        scan = StreamScan(context, history: history, renewal: renewal)
     }
 
     package var output: [BackplaneDirective] {
@@ -354,6 +354,7 @@ package final class Backplane {
                 if history.id != former { scan.requestPass() }
                 if context.isUp { streams.reopenAll() } else { finishRestoringIfReady() }
             case .historyPoll: history.onPollReply(value)
+            case .receipt(let receipt): history.onWritten(receipt, value)
             case .clusterNodes: history.onClusterNodes(value)
             case .configEpoch(let sentAt):
                 guard history.onConfigEpoch(value, sentAt: sentAt) else { return }

@@ -195,6 +195,7 @@ enum PublisherPurpose {
     case idempotencyCheck(Append)
     case history(HistoryMonitor.Query)
     case historyPoll
+    case receipt(RestoreCheck.Receipt)
     case clusterNodes
     case configEpoch(sentAt: Instant)
     /// The reply only matters if it is a redirect.

@@ -98,6 +98,9 @@ package struct RedisNames: Sendable {
     /// A key that is only written so that WAIT has something to wait for.
     var barrier: [UInt8] { node("~barrier") }
 
+    /// See `RestoreCheck`.
+    func receipt(of name: String) -> [UInt8] { node("~receipt:\(name)") }
+
     var revocations: [UInt8] { start + Array("revocations".utf8) }
 
     package func room(ofStream key: [UInt8]) -> RoomName? {

@@ -187,7 +187,16 @@ final class RedisRooms {
                 let stream = StreamHead(groups: values[0], stream: values[1]),
                 RoomPart.fits(room: room, head: stream.head)
             else { continue }
-            waiting.append(StreamCopy(room, key: key, stream, history: history, featureLevel: featureLevel))
+            waiting.append(
+                StreamCopy(
+                    room,
+                    key: key,
+                    stream,
+                    history: history,
+                    configEpoch: master?.epoch ?? 0,
+                    featureLevel: featureLevel
+                )
+            )
         }
         var copies: [StreamCopy] = []
         while !waiting.isEmpty {

@@ -9,7 +9,7 @@ struct SourceLayout: Equatable {
         /// Identifies the server's write history. Empty if the ACL forbids INFO.
         let history: String
         /// The configuration epoch and slot ranges of a cluster node. Importing a slot changes both.
-        fileprivate var epoch: Substring?
+        fileprivate(set) var epoch: UInt64 = 0
         fileprivate var slots: [Substring] = []
     }
 
@@ -27,7 +27,7 @@ struct SourceLayout: Equatable {
                 // <id> <address> <flags> <master> <ping> <pong> <epoch> <link> <slots>…
                 let lines = (nodes.text ?? "").split(whereSeparator: \.isNewline).map { $0.split(separator: " ") }
                 let own = lines.first { $0.count > 8 && $0[2].hasPrefix("myself") } ?? []
-                master.epoch = own.dropFirst(6).first
+                master.epoch = own.dropFirst(6).first.flatMap { UInt64($0) } ?? 0
                 master.slots = Array(own.dropFirst(8))
             }
             masters.append(master)

@@ -182,6 +182,30 @@ import Testing
         #expect(try hasGap())
     }
 
+    @Test("a stream without a stamp is not trusted if another stream shows that nobody watched an import")
+    func unstampedNeighbor() throws {
+        _ = node.fetch("other")
+        _ = cluster.masters[1]?("XGROUP SETID \(key) history:a 1000-0")
+        cluster.raiseConfigEpoch(of: 1)
+        cluster.restartNodes()
+        cluster.run(1000)
+        #expect(try hasGap())
+    }
+
+    @Test("a server that syncs every write gives a gap only if it restarts with older files", arguments: [false, true])
+    func restoredFiles(isOlder: Bool) throws {
+        let master = try #require(cluster.masters[1])
+        master.isLogged = true
+        let backup = master.keys
+        cluster.restartNodes()
+        cluster.run(2000)
+        if isOlder { master.keys = backup }
+        (master.id, master.run) = ("restarted", "the next run")
+        for server in cluster.nodes.flatMap(\.servers) { cluster.disconnect(server) }
+        cluster.run(3000)
+        #expect(try hasGap() == isOlder)
+    }
+
     @Test("a stream of an earlier version gets its stamp when a node starts")
     func upgrade() throws {
         _ = cluster.masters[1]?("XGROUP SETID \(key) history:a 1000-0")

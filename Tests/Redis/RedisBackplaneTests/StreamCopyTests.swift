@@ -8,13 +8,15 @@ import Testing
     private func text(_ text: String) -> RESPValue { .bulk(Array(text.utf8)) }
 
     /// The copy of a stream of epoch 50 that has the offsets `first...last`, and a consumer that has acknowledged 3.
-    private func copy(_ first: UInt64, _ last: UInt64, history: String = "h1") throws -> StreamCopy {
-        let groups = [("vencejo", "50-0"), ("history:h1", "0-0"), ("consumer:ann", "50-2")].map { name, id in
+    private func copy(_ first: UInt64, _ last: UInt64, history: String = "h1", configEpoch: UInt64 = 7) throws
+        -> StreamCopy
+    {
+        let groups = [("vencejo", "50-0"), ("history:h1", "0-7"), ("consumer:ann", "50-2")].map { name, id in
             RESPValue.array([text("name"), text(name), text("last-delivered-id"), text(id)])
         }
         let stream = [text("last-generated-id"), text("50-\(last - 1)"), text("first-entry"), entry(first)]
         let head = try #require(StreamHead(groups: .array(groups), stream: .array(stream)))
-        return StreamCopy(RoomName("a"), key: [], head, history: history)
+        return StreamCopy(RoomName("a"), key: [], head, history: history, configEpoch: configEpoch)
     }
 
     private func entry(_ offset: UInt64, time: UInt64 = 1000) -> RESPValue {
@@ -42,6 +44,7 @@ import Testing
         var copied = [Publication(offset: failedOver.first, timestamp: 0, body: [])]
         failedOver.lineage.mark(&copied)
         #expect(copied[0].originalEpoch(in: 51) == 50, "the messages keep their ids")
+        #expect(try copy(1, 5, configEpoch: 8).beginning.cursors.map(\.isOfFormerEpoch) == [true])
         var shorter = try copy(1, 5)
         let goesOn = shorter.proceed(after: Position(epoch: 50, offset: 6))
         #expect(!goesOn && shorter.beginning.epoch == 51)

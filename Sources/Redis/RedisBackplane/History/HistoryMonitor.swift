@@ -6,7 +6,7 @@ import RESP
 final class HistoryMonitor {
     /// The commands that together identify a history, in the order in which they are sent.
     enum Query {
-        case server, persistence, replication
+        case server, persistence, receipt, replication
     }
 
     /// The server of the current link has replied to the queries.
@@ -24,7 +24,8 @@ final class HistoryMonitor {
     /// What the previous server reports about its own history.
     private var witness: ServerHistory?
     /// The replies so far. Nil unless queries are in flight.
-    private var replies: (info: String, isLogged: Bool)?
+    private var replies: (info: String, isLogged: Bool, receipt: RESPValue?)?
+    private var restores = RestoreCheck()
     private var isNodeListDenied = false
     private var isPolling = false
     private var nextPoll = Instant.zero
@@ -43,6 +44,10 @@ final class HistoryMonitor {
 
     /// See `SlotMigrations`.
     func stamp(in slot: Int) -> UInt64? { migrations.stamp(in: slot) }
+
+    func noteStamp(of stream: StreamHead) {
+        if stream.history == id, let stamp = stream.stamp { migrations.noteStamp(stamp) }
+    }
 
     func noteMigration(of slot: Int, from source: HistoryMonitor, at now: Instant) {
         let origin = source.migrations.export(
@@ -76,17 +81,18 @@ final class HistoryMonitor {
     // MARK: Identifying the history
 
     private func sendQueries() {
-        replies = ("", false)
+        replies = ("", false, nil)
         let sections: [RESPArgument] = context.isCluster ? ["server", "persistence"] : ["server"]
         context.sendOnPublisher(RESPCommand(["INFO"] + sections), for: .history(.server))
         pollMigrations()
         context.sendOnPublisher(RESPCommand("CONFIG", "GET", "append*"), for: .history(.persistence))
+        if let query = restores.query { context.sendOnPublisher(query, for: .history(.receipt)) }
         context.sendOnPublisher(RESPCommand("INFO", "replication"), for: .history(.replication))
     }
 
     /// Returns true if this was the last reply and the server is usable. All streams must then be reopened.
     func onReply(to query: Query, _ value: RESPValue) -> Bool {
-        guard !value.isTransient else {
+        guard !value.isTransient || query == .receipt else {
             // The server's history must be known before anything is read from it.
             context.disconnect(value.errorText ?? "")
             return false
@@ -94,11 +100,18 @@ final class HistoryMonitor {
         switch query {
         case .server, .replication: replies?.info += value.text ?? ""
         case .persistence: replies?.isLogged = ServerHistory.isLogged(value)
+        case .receipt: replies?.receipt = value
         }
         guard query == .replication, let replies else { return false }
         self.replies = nil
         var reported = ServerHistory(info: replies.info)
         reported.isLogged = replies.isLogged
+        // A restarted Redis Cluster master serves no keys at first.
+        if let reply = replies.receipt, reply.isTransient, reported.id != id {
+            context.disconnect(reply.errorText ?? "")
+            return false
+        }
+        let isRestored = restores.isRestored(replies.receipt)
         let isMismatch = reported.isCluster && !context.isCluster
         let advice = #"the server is a Redis Cluster node: set redis.topology = "cluster""#
         if isMismatch, context.settings.topology == .sharded {
@@ -107,20 +120,23 @@ final class HistoryMonitor {
         }
         // Classic Pub/Sub works through any one node of a cluster, but streams do not.
         context.health.onTopology(problem: isMismatch && context.storesMessages ? advice : nil)
-        if reported.isReplica { disconnect(fromReplica: reported) } else { adopt(reported) }
+        if reported.isReplica { disconnect(fromReplica: reported) } else { adopt(reported, isRestored: isRestored) }
         return !reported.isReplica
     }
 
-    private func adopt(_ history: ServerHistory) {
+    private func adopt(_ history: ServerHistory, isRestored: Bool) {
         if history.id.isEmpty {
             context.emit(
                 .refused("INFO: without +info, message loss in a failover is only detected if a stream has shrunk")
             )
         }
-        if let latest, history.continues(latest.history, isSameServer: latest.server == server, witness: witness) {
+        if let latest, !isRestored,
+            history.continues(latest.history, isSameServer: latest.server == server, witness: witness)
+        {
             continued.insert(latest.history.id)
         } else {
             continued.removeAll()
+            restores = RestoreCheck()
             if latest != nil { mayHaveOldCopies = true }
         }
         if !history.former.isEmpty || latest == nil && history.hasLoadedData { mayHaveOldCopies = true }
@@ -136,6 +152,7 @@ final class HistoryMonitor {
         guard context.now >= nextPoll, !isPolling, !id.isEmpty else { return }
         nextPoll = context.now + .seconds(1)
         isPolling = true
+        if latest?.history.isLogged == true { restores.write(context) }
         pollMigrations()
         context.sendOnPublisher(RESPCommand("INFO", "replication"), for: .historyPoll)
     }
@@ -154,6 +171,8 @@ final class HistoryMonitor {
         // The replication ids that a Vencejo cluster reports say nothing about its history.
         if reported.id != id, id != "vencejo", replies == nil { sendQueries() }
     }
+
+    func onWritten(_ receipt: RestoreCheck.Receipt, _ reply: RESPValue) { restores.onWritten(receipt, reply) }
 
     private func pollMigrations() {
         guard context.isCluster else { return }

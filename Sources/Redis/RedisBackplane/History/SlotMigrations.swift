@@ -23,7 +23,8 @@ struct SlotMigrations {
     private var configEpoch: UInt64?
     /// The config epoch since which no migration has been missed.
     private var watchedSince: UInt64 = 0
-    /// The stamp that is assumed for streams of versions before 0.6.0: the first config epoch that this node has seen.
+    /// The stamp that is assumed for streams of versions before 0.6.0: the first config epoch that this node has seen,
+    /// or the oldest stamp on this master.
     private var assumedStamp: UInt64 = 0
     private var lastPoll = Instant.zero
     /// After an interruption, the slot map needs time to catch up too.
@@ -77,6 +78,9 @@ struct SlotMigrations {
         leaving.remove(slot)
         origins[slot] = origin
     }
+
+    /// An old stamp shows that the master has gained slots while no node was watching.
+    mutating func noteStamp(_ stamp: UInt64) { assumedStamp = min(assumedStamp, stamp) }
 
     func hasImported(_ slot: Int, from history: String, stamp: UInt64?) -> Bool {
         origins[slot]?.histories[history].map { $0 <= stamp ?? .max } ?? false

@@ -16,6 +16,7 @@ final class StreamScan {
     }
 
     private let context: BackplaneContext
+    private let history: HistoryMonitor
     private let renewal: EpochRenewal
     /// Nil once all keys are listed.
     private var cursor: String? = "0"
@@ -24,8 +25,9 @@ final class StreamScan {
     private var isWaiting = false
     private var needsPass = false
 
-    init(_ context: BackplaneContext, renewal: EpochRenewal) {
+    init(_ context: BackplaneContext, history: HistoryMonitor, renewal: EpochRenewal) {
         self.context = context
+        self.history = history
         self.renewal = renewal
     }
 
@@ -61,8 +63,10 @@ final class StreamScan {
             cursor = parts[0].text == "0" ? nil : parts[0].text
             listed = (parts[1].elements ?? []).compactMap { $0.bytes.flatMap(context.names.room(ofStream:)) }
         case .inspect(let rooms):
-            let commands = rooms.enumerated().flatMap { row, room -> [RESPCommand] in
-                guard let stream = StreamHead(groups: values[2 * row], stream: values[2 * row + 1]) else { return [] }
+            let streams = rooms.indices.map { StreamHead(groups: values[2 * $0], stream: values[2 * $0 + 1]) }
+            for case let stream? in streams { history.noteStamp(of: stream) }
+            let commands = zip(rooms, streams).flatMap { room, stream -> [RESPCommand] in
+                guard let stream else { return [] }
                 if renewal.canRenewWithoutGap(stream, of: room) { renewable.append(room) }
                 // An epoch is the time at which it began.
                 let age = context.wall - min(context.wall, stream.newest?.time ?? stream.head.epoch)

@@ -22,12 +22,15 @@ package struct StreamCopy: Sendable {
     /// Messages were gone before they could be copied. Their idempotency keys are not in the parts.
     package private(set) var hasGaps: Bool
 
-    /// - Parameter history: the server's history of writes, or empty if it is unknown.
+    /// - Parameters:
+    ///   - history: the server's history of writes, or empty if it is unknown.
+    ///   - configEpoch: that of a Redis Cluster master (see `SlotMigrations`).
     package init(
         _ room: RoomName,
         key: [UInt8],
         _ stream: StreamHead,
         history: String,
+        configEpoch: UInt64 = 0,
         featureLevel: UInt16 = FeatureLevel.messageIdentity
     ) {
         self.featureLevel = featureLevel
@@ -37,7 +40,8 @@ package struct StreamCopy: Sendable {
         // After a failover, nobody may have used the room yet. Redis may have lost messages that clients have seen, so
         // the room begins a new epoch, as a node in Redis mode would begin one.
         let isTrusted = stream.history == nil || stream.history == history || history.isEmpty
-        epoch = stream.head.epoch + (isTrusted ? 0 : 1)
+        let mayHaveBeenAway = stream.stamp ?? configEpoch < configEpoch
+        epoch = stream.head.epoch + (isTrusted && !mayHaveBeenAway ? 0 : 1)
         next = stream.head.first
         hasGaps = false
     }
