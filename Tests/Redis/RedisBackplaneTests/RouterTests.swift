@@ -183,6 +183,24 @@ import Testing
         #expect(writer.router.problem == nil && writer.servers.count == 1)
     }
 
+    @Test("a hub waits for its cursors through a short migration, but not through a long one")
+    func savingDuringMigration() throws {
+        let cluster = ModelCluster(seed: 1)
+        let node = cluster.nodes[0]
+        node.router.receive(publish("r", 1))
+        let position = Position(epoch: try #require(node.fetch("r")).head.epoch, offset: 1)
+        cluster.importer = 2
+        node.router.receive(
+            .acknowledge(partition, CursorUpdate(room: RoomName("r"), consumer: [99], position: position))
+        )
+        node.router.receive(.saveCursors(hub: 1, partition, RoomName("r"), token: 7))
+        func answers() -> Int { node.messages.count { if case .cursorsSaved(7) = $0 { true } else { false } } }
+        cluster.run(1900)
+        #expect(answers() == 0)
+        cluster.run(1500)
+        #expect(answers() == 1)
+    }
+
     @Test("a cursor that is acknowledged during a migration is stored after it")
     func cursor() throws {
         let cluster = ModelCluster(seed: 1)

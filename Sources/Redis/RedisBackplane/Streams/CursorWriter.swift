@@ -12,6 +12,10 @@ import Rooms
 final class CursorWriter {
     private static let batchSize = 2048
     private static let transactionsAtOnce = 8
+    /// A hub stops waiting if writes still fail after this long, as they do until a migration ends.
+    private static let patience = Interval.seconds(2)
+
+    private typealias Waiter = (hub: Int, token: UInt64, deadline: Instant)
 
     private let context: BackplaneContext
     private var pending = CursorBatch()
@@ -23,7 +27,8 @@ final class CursorWriter {
     private var inFlight: [RoomName: [RESPCommand]] = [:]
     private var nextFlush = Instant.zero
     /// Hubs that wait for `pending`, and for `batch`.
-    private var waiters: (pending: [(hub: Int, token: UInt64)], batch: [(hub: Int, token: UInt64)]) = ([], [])
+    private var waiters: (pending: [Waiter], batch: [Waiter]) = ([], [])
+    private var lastFailure = Instant.zero
 
     init(_ context: BackplaneContext) { self.context = context }
 
@@ -41,7 +46,7 @@ final class CursorWriter {
 
     /// See `RoomRequest.saveCursors`.
     func save(hub: Int, token: UInt64) {
-        if token != 0 { waiters.pending.append((hub, token)) }
+        if token != 0 { waiters.pending.append((hub, token, context.now + Self.patience)) }
         flush()
     }
 
@@ -49,7 +54,9 @@ final class CursorWriter {
         guard batch.isEmpty || !context.isUp else { return }
         var done = exchange(&waiters.batch, with: [])
         if pending.isEmpty || !context.isUp { done += exchange(&waiters.pending, with: []) }
-        for (hub, token) in done { context.notify(hub, .cursorsSaved(token: token)) }
+        done += waiters.pending.filter { $0.deadline <= lastFailure }
+        waiters.pending.removeAll { [lastFailure] in $0.deadline <= lastFailure }
+        for (hub, token, _) in done { context.notify(hub, .cursorsSaved(token: token)) }
     }
 
     /// Writes the pending updates as soon as the link is up and the previous batch is done.
@@ -151,6 +158,7 @@ final class CursorWriter {
             postpone(rooms)
             // Null means that another node was faster. Anything else is a failure, so back off.
             nextFlush = context.now + (values?.last == .null ? .zero : StreamRegistry.retryDelay)
+            if values?.last != .null { lastFailure = context.now }
         }
         for room in rooms { batch[room] = nil }
         startTransactions()
