@@ -89,6 +89,7 @@ package final class Backplane {
         linkMonitor.tick()
         pubSub.tick()
         missed.tick()
+        history.tick()
         streamEnds.advance()
         shardSubscriptions.tick()
         if context.isUp {

@@ -146,7 +146,7 @@ final class ModelNode {
         read = nil
         held = []
         core.onLinkLost("lost")
-        settle()
+        pass(0)
     }
 
     func pass(_ milliseconds: UInt64) {

@@ -192,18 +192,25 @@ import Testing
         #expect(try hasGap())
     }
 
-    @Test("a server that syncs every write gives a gap only if it restarts with older files", arguments: [false, true])
-    func restoredFiles(isOlder: Bool) throws {
+    @Test(
+        "a server that syncs every write gives a gap only if it may have restarted with older files",
+        arguments: [("restart", false), ("restore", true), ("pause", true), ("earlier pause", false)]
+    )
+    func restoredFiles(event: String, isGapDue: Bool) throws {
         let master = try #require(cluster.masters[1])
         master.isLogged = true
         let backup = master.keys
         cluster.restartNodes()
         cluster.run(2000)
-        if isOlder { master.keys = backup }
+        cluster.isPaused = event.hasSuffix("pause")
+        cluster.run(2000)
+        cluster.isPaused = false
+        if event == "earlier pause" { cluster.run(100) }
+        if event == "restore" { master.keys = backup }
         (master.id, master.run) = ("restarted", "the next run")
         for server in cluster.nodes.flatMap(\.servers) { cluster.disconnect(server) }
         cluster.run(3000)
-        #expect(try hasGap() == isOlder)
+        #expect(try hasGap() == isGapDue)
     }
 
     @Test("a stream of an earlier version gets its stamp when a node starts")

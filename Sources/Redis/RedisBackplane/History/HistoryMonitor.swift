@@ -111,7 +111,8 @@ final class HistoryMonitor {
             context.disconnect(reply.errorText ?? "")
             return false
         }
-        let isRestored = restores.isRestored(replies.receipt)
+        // A server that syncs every write can still lose some if its files are replaced.
+        if reported.id != id, restores.mayBeRestored(replies.receipt) { latest?.history.isLogged = false }
         let isMismatch = reported.isCluster && !context.isCluster
         let advice = #"the server is a Redis Cluster node: set redis.topology = "cluster""#
         if isMismatch, context.settings.topology == .sharded {
@@ -120,19 +121,17 @@ final class HistoryMonitor {
         }
         // Classic Pub/Sub works through any one node of a cluster, but streams do not.
         context.health.onTopology(problem: isMismatch && context.storesMessages ? advice : nil)
-        if reported.isReplica { disconnect(fromReplica: reported) } else { adopt(reported, isRestored: isRestored) }
+        if reported.isReplica { disconnect(fromReplica: reported) } else { adopt(reported) }
         return !reported.isReplica
     }
 
-    private func adopt(_ history: ServerHistory, isRestored: Bool) {
+    private func adopt(_ history: ServerHistory) {
         if history.id.isEmpty {
             context.emit(
                 .refused("INFO: without +info, message loss in a failover is only detected if a stream has shrunk")
             )
         }
-        if let latest, !isRestored,
-            history.continues(latest.history, isSameServer: latest.server == server, witness: witness)
-        {
+        if let latest, history.continues(latest.history, isSameServer: latest.server == server, witness: witness) {
             continued.insert(latest.history.id)
         } else {
             continued.removeAll()
@@ -145,6 +144,9 @@ final class HistoryMonitor {
     }
 
     // MARK: Polling
+
+    /// Call it at each tick, also while the link is down.
+    func tick() { restores.tick(at: context.now, isUp: context.isUp) }
 
     /// Checks once a second that the server is still a master with the same history. A demoted master still accepts
     /// PUBLISH, but the messages reach no other server.
