@@ -1,7 +1,7 @@
 # The services that compose.yaml and redis.yaml extend.
 services:
   node:
-    image: vencejo:0.6.0  # build it first: see ../Containerfile
+    image: vencejo:0.7.0  # build it first: see ../Containerfile
     restart: unless-stopped
     stop_grace_period: 45s  # longer than drain.budget
     read_only: true

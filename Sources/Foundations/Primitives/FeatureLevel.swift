@@ -4,7 +4,7 @@
 /// understand gets a name here, with the level of the coming release. Released values never change.
 package enum FeatureLevel {
     /// The highest level that this version supports.
-    @inlinable package static var newest: UInt16 { 6 }
+    @inlinable package static var newest: UInt16 { 7 }
 
     // MARK: Version 0.1.0
 

@@ -1,6 +1,6 @@
 /// What is fixed when the program is built.
 package enum BuildInfo {
-    package static let version = "0.6.0"
+    package static let version = "0.7.0"
 
     /// True if this program is newer than another node's. Otherwise that node supports all feature levels that this one
     /// does, so it can only announce a lower one because of its pin.
