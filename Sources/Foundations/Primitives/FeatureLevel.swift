@@ -5,6 +5,9 @@
 package enum FeatureLevel {
     /// The highest level that this version supports.
     @inlinable package static var newest: UInt16 { 7 }
+    /// The lowest level at which a cluster serves: that of the previous release. Data of a lower level is read, and
+    /// raised to this one first.
+    @inlinable package static var oldestServed: UInt16 { 6 }
 
     // MARK: Version 0.1.0
 
@@ -167,4 +170,6 @@ package enum FeatureLevel {
     @inlinable package static var manyRevocations: UInt16 { 6 }
     /// A node's handshakes say that it supports this level, so that founders know it before they gossip.
     @inlinable package static var introducedLevels: UInt16 { 6 }
+
+    // MARK: Version 0.7.0
 }
