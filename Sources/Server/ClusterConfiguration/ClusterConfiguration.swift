@@ -79,6 +79,9 @@ package struct ClusterConfiguration: Sendable, Equatable {
     /// The policy for a room.
     package func namespace(for room: some Collection<UInt8>) -> Namespace { namespaces[namespaceIndex(for: room)] }
 
+    /// Whether the file or the environment has a namespace with the empty prefix.
+    package var hasOwnCatchAll: Bool { !namespaces.contains(where: \.isImplied) }
+
     /// Whether the audit log records who uses retained rooms.
     package var auditsRooms: Bool { admin.auditsRooms && namespaces.contains { $0.deliveryClass == .retained } }
 

@@ -157,7 +157,11 @@ extension ClusterConfiguration {
         var initial = Namespace()
         initial.retention = log.retention
         namespaces = arrays.read("namespace", initial, Namespace.settings, &variables, &problems)
-        if !namespaces.contains(where: { $0.prefix.isEmpty }) { namespaces.append(initial) }
+        if !namespaces.contains(where: { $0.prefix.isEmpty }) {
+            initial.isImplied = true
+            initial.storesRedisPublishes = false
+            namespaces.append(initial)
+        }
         addPusherDefaults()
         namespaces.sort {
             $0.prefixBytes.count != $1.prefixBytes.count

@@ -9,6 +9,9 @@ extension ClusterConfiguration {
         /// `prefix` as UTF-8 bytes.
         package private(set) var prefixBytes: [UInt8] = []
         package var deliveryClass = DeliveryClass.guaranteed
+        package var storesRedisPublishes = true
+        /// True for the namespace with the empty prefix that a file gets if it has none.
+        package internal(set) var isImplied = false
         package var priority = Priority.normal
         package var retention = Retention()
         package var messageTTL = Interval.zero
@@ -181,6 +184,14 @@ extension ClusterConfiguration.Namespace {
             subscribers miss messages. `guaranteed`: acknowledged once a majority of replicas has it on disk, and \
             replayed after a reconnect. `retained`: the same, meant for rooms with a long `retention`; the audit log \
             can record who uses them.
+            """
+        ),
+        .boolean(
+            "store_redis_publishes",
+            \.storesRedisPublishes,
+            """
+            Store everything that Redis clients publish to these rooms. `false`: a channel that only Redis clients use \
+            is plain Pub/Sub, as it is if no namespace matches (docs/redis/connecting.md).
             """
         ),
         .choice("priority", \.priority, "Under overload, higher priorities are sent first, and lower ones are shed."),
