@@ -85,7 +85,6 @@ extension ClusterConfiguration {
         running.auth.origins = new.auth.origins
         running.auth.connectURL = new.auth.connectURL
         running.auth.refreshURL = new.auth.refreshURL
-        running.auth.refreshLeavesRooms = new.auth.refreshLeavesRooms
         running.auth.binaryEncoding = new.auth.binaryEncoding
         running.auth.connectHeaders = new.auth.connectHeaders
         running.auth.emulatedHeaders = new.auth.emulatedHeaders

@@ -31,7 +31,7 @@ struct ConfiguredAccess {
             ? AccessRules.tokensOnly
             : GatewayNamespace(namespace, of: configuration, privatePrefixes).accessRules(
                 knowsUsers: configuration.auth.knowsUsers,
-                deniesByDefault: configuration.auth.deniesByDefault
+                deniesByDefault: configuration.auth.closesRooms
             )
         let client = action == .publish && identity.details[name]?.mayPublish == true ? identity.asPublisher : identity
         return describe(Access.explain(client, action, name, under: rules), action, namespace)

@@ -240,10 +240,9 @@ extension GatewayConfiguration {
         deadLetterRooms = Set(configuration.allWebhooks.map { RoomForwarder.deadLetterRoom(of: $0.name) })
         pusherApps = configuration.servedPusherApps
         allowsAnonymous = configuration.namespaces.contains { $0.anonymousSubscribe || $0.anonymousPublish }
-        deniesByDefault = configuration.auth.deniesByDefault
+        deniesByDefault = configuration.auth.closesRooms
         hasAuthorizer = !configuration.auth.connectURL.isEmpty
         refreshHook = HookEndpoint(.refresh, configuration.auth.refreshURL)
-        refreshLeavesRooms = configuration.auth.refreshLeavesRooms
         forwardedHeaders = ForwardedHeaders(
             passed: configuration.auth.connectHeaders,
             emulated: configuration.auth.emulatedHeaders

@@ -105,7 +105,7 @@ package struct GatewayConfiguration: Sendable {
     package var deadLetterRooms: Set<RoomName> = []
     /// Whether clients without a token may connect.
     package var allowsAnonymous = true
-    /// Clients may only do what a namespace or their token grants, and never choose the name in their messages.
+    /// Clients may only do what a namespace, a hook or their token grants.
     package var deniesByDefault = false
     /// Verifies client tokens. Nil if token authentication is not configured.
     package var tokens: (any TokenVerifier)?
@@ -118,8 +118,6 @@ package struct GatewayConfiguration: Sendable {
     package var hasAuthorizer = false
     /// The backend that decides whether an expiring connection may stay.
     package var refreshHook: HookEndpoint?
-    /// A refreshed token ends the subscriptions that only its predecessor has named.
-    package var refreshLeavesRooms = false
     package var forwardedHeaders = ForwardedHeaders()
     package var forwardsHeadersToRPC = false
     /// `TraceTags` pass from HTTP requests to their messages, and from messages to hooks and webhooks.
@@ -130,6 +128,8 @@ package struct GatewayConfiguration: Sendable {
     }
     /// True if clients are authenticated in some way. Otherwise the names that they claim are taken on trust.
     package var knowsUsers: Bool { tokens != nil || !userHeader.isEmpty || hasAuthorizer }
+    /// Whether clients are kept from choosing the name in their messages.
+    var correctsNames: Bool { knowsUsers || deniesByDefault }
     /// Without `knowsUsers`, a claimed name that starts with this counts as proven, so that it can own messages. Only
     /// the chat of `vencejo cluster` sets it.
     package var trustedUserPrefix: [UInt8]?

@@ -8,9 +8,9 @@ extension ClusterConfiguration {
         "keys.sync", "keys.waiter_lease", "limits.ack_window", "limits.connections_per_user", "limits.history_page",
         "limits.http_body", "limits.max_size", "limits.publishes_per_user", "limits.room_name_bytes",
         "limits.rooms_per_connection", "log.sync", "resp.channel_prefix", "resp.max_bulk", "resp.sentinel_master",
-        "lifecycle.room", "lifecycle.stream", "lifecycle.vacated_delay", "auth.default_access",
+        "lifecycle.room", "lifecycle.stream", "lifecycle.vacated_delay",
         "limits.cluster_connections_per_user", "limits.cluster_publishes_per_user", "auth.refresh_url",
-        "resp.split_key_events", "auth.refresh_leaves_channels",
+        "resp.split_key_events",
     ]
 
     /// The same for namespaces. The cluster agrees on their remaining settings.
@@ -36,6 +36,9 @@ extension ClusterConfiguration {
             "auth.hook_headers": "\(auth.hookHeaders.map { "\($0.name.lowercased()): \($0.value.text)" }.sorted())",
             "auth.token_secret": auth.tokenSecret.text,
             "auth.api_key": auth.apiKey.text,
+            // Version 0.6.0 has no "closed", and must not differ from an upgraded node over the new default.
+            "auth.default_access": SettingText.quote(auth.deniesByDefault ? "deny" : "allow"),
+            "auth.default_access.allow": "\(auth.defaultAccess == .allow)",
             "resp.password": resp.password.text,
         ]
         for line in SectionBinding.all.flatMap({ $0.lines(self) }) {

@@ -9,7 +9,7 @@ extension ClusterConfiguration {
         package var takesProxyHeaders = false
         package var base64JSON = EncodedJSON.auto
         package var hasStrictStreams = false
-        package var protectsStreams = false
+        package var protectsStreams = true
         package var rpcURL = ""
         package var forwardsHeadersToRPC = false
         package var rpcRoutes: [String] = []
@@ -79,7 +79,7 @@ extension ClusterConfiguration {
 
     /// `[auth]`: who may connect.
     package struct Auth: Sendable, Equatable {
-        package var defaultAccess = DefaultAccess.allow
+        package var defaultAccess = DefaultAccess.closed
         package var allowAnonymousOnPublic = false
         package var origins: [String] = []
         package var tokenSecret = Secret("")
@@ -95,7 +95,6 @@ extension ClusterConfiguration {
         package var connectHeaders = ["Cookie", "Origin", "User-Agent", "X-Forwarded-For"]
         package var emulatedHeaders = ["Authorization"]
         package var hookHeaders: [FixedHeader] = []
-        package var refreshLeavesRooms = false
         package var userHeader = ""
         package var apiKey = Secret("")
         package var hookKey = Secret("")
@@ -105,10 +104,18 @@ extension ClusterConfiguration {
 
         /// What applies where the configuration grants nothing explicitly.
         package enum DefaultAccess: String, CaseIterable, Sendable {
-            case allow, deny
+            /// Every user may use a namespace that lists no roles.
+            case allow
+            /// Once clients are authenticated, they need a grant for every room.
+            case closed
+            /// Clients always need a grant, public listeners need TLS, and the Redis user `default` is restricted.
+            case deny
         }
 
         package var deniesByDefault: Bool { defaultAccess == .deny }
+        /// Whether an empty list of roles admits nobody. An API key does not count as authentication here: it leaves
+        /// all clients guests, whom only `anonymous_subscribe` and `anonymous_publish` admit anyway.
+        package var closesRooms: Bool { deniesByDefault || defaultAccess == .closed && knowsUsers }
 
         /// The latest point at which a client must present its token.
         package enum Stage: String, CaseIterable, Sendable {
@@ -228,7 +235,7 @@ extension ClusterConfiguration.Gateway {
             \.protectsStreams,
             """
             At `/streams`, only backends with an API key may close or delete a stream, give it a content type or a \
-            lifetime, or send `Stream-Seq`. Otherwise any client that may publish can make later appends fail.
+            lifetime, or send `Stream-Seq`. With `false`, any client that may publish can cut off a stream's readers.
             """
         ),
     ]
@@ -427,9 +434,10 @@ extension ClusterConfiguration.Auth {
             "default_access",
             \.defaultAccess,
             """
-            What applies where nothing is granted explicitly. `allow`: every user may use a namespace that lists no \
-            roles. `deny`, recommended for production: nobody may, the Redis user `default` loses `FLUSHALL`, `KEYS`, \
-            `CONFIG` and other dangerous commands, and listeners beyond loopback require TLS.
+            What applies where nothing is granted explicitly. `closed`: with authentication configured, nobody may use \
+            a namespace that lists no roles. `allow`: every user may. `deny`, recommended for production: nobody may, \
+            the Redis user `default` loses `FLUSHALL`, `KEYS`, `CONFIG` and other dangerous commands, and listeners \
+            beyond loopback require TLS.
             """
         ).reloading,
         .boolean(
@@ -540,11 +548,6 @@ extension ClusterConfiguration.Auth {
             client's headers of the same name.
             """
         ).reloading,
-        .boolean(
-            "refresh_leaves_channels",
-            \.refreshLeavesRooms,
-            "A client leaves the rooms that its refreshed token no longer names in `channels`, as in Centrifugo."
-        ).reloading,
         .text(
             "user_header",
             \.userHeader,
@@ -567,7 +570,10 @@ extension ClusterConfiguration.Auth {
         .secret(
             "hook_key",
             \.hookKey,
-            "Sent as `X-API-Key` to RPC and hooks, except the connect hook. Empty: `api_key`."
+            """
+            Sent as `X-API-Key` to RPC backends and hooks, except the connect hook, so that they can recognize the \
+            nodes. Empty: no such header. Prefer setting `VENCEJO_AUTH_HOOK_KEY`.
+            """
         ).reloading,
         .secret(
             "webhook_secret",

@@ -19,8 +19,7 @@ struct TokenCommands: CommandHandler {
         }
         // The roles may have changed. The client is already connected, so it stays even if a new role is at its limit.
         _ = session.connection.acquirePermit(of: identity)
-        // The new token may grant fewer permissions. Many backends omit the rooms from a refreshed token, so that alone
-        // does not withdraw permission to read them.
+        // The new token may grant fewer permissions.
         for membership in session.memberships where !session.gate.stillAllows(membership) {
             session.expel(from: membership.name, .server)
         }
@@ -42,11 +41,11 @@ struct TokenCommands: CommandHandler {
         if identity.rooms != formerRooms { followRooms(ofTokenAfter: Set(formerRooms)) }
     }
 
-    /// Joins the rooms that the previous token did not name. A backend may have removed the client from the others.
+    /// Leaves the rooms that only the previous token named, and joins those that it did not name. A backend may have
+    /// removed the client from the others.
     private func followRooms(ofTokenAfter former: Set<RoomName>) {
         let given = edge.policy.serverRooms(of: identity)
-        for membership in session.memberships
-        where edge.configuration.refreshLeavesRooms && membership.isServerSide && !membership.hasToken {
+        for membership in session.memberships where membership.isServerSide && !membership.hasToken {
             if former.contains(membership.name), !given.contains(membership.name) {
                 session.expel(from: membership.name, .server)
             }
