@@ -24,12 +24,35 @@ package struct ProductionReport {
             }
     }
 
+    /// The namespaces that `auth.default_access` closes. Plain `config check` lists them, since a namespace does not
+    /// inherit the roles of one with a shorter prefix.
+    package var closedNamespaces: [Finding] {
+        guard configuration.auth.knowsUsers else { return [] }
+        return configuration.namespaces.compactMap { namespace in
+            let closed = [Action.read, .publish].filter {
+                let answer = access.explain(Identity(provenUser: "\0"), $0, ProductionReport.room(in: namespace))
+                return !answer.isAllowed && answer.rule == "auth.default_access"
+            }
+            guard !closed.isEmpty else { return nil }
+            let verbs = closed.map { $0 == .read ? "subscribe" : "publish" }
+            let keys = verbs.map { $0 + "_roles" }.joined(separator: " or ")
+            return Finding(
+                namespace.keyPath,
+                "without \(keys), a user may \(verbs.joined(separator: " or ")) only if a token grants the room"
+            )
+        }
+    }
+
     /// Settings that would protect authenticated clients from each other.
     package var recommendations: [Finding] {
         var findings: [Finding] = []
         func add(_ key: String, _ advice: String) { findings.append(Finding(key, advice)) }
         if !configuration.auth.deniesByDefault {
-            add("auth.default_access", "set it to \"deny\", so that a namespace without roles is closed")
+            let closing = configuration.auth.closesRooms ? "" : "closes namespaces without roles, "
+            add(
+                "auth.default_access",
+                "set it to \"deny\", which \(closing)requires TLS and keeps the Redis user default from FLUSHALL"
+            )
         }
         for namespace in configuration.namespaces where namespace.deliveryClass != .bestEffort {
             // Pusher's clients have no cursors.

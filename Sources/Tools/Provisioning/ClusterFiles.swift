@@ -102,7 +102,7 @@ package struct ClusterFiles {
         var secrets = ["VENCEJO_BACKUP_KEY": String(decoding: backupKey, as: UTF8.self)]
         for name in [
             "CLUSTER_SECRET", "RESP_PASSWORD", "ADMIN_PASSWORD", "ADMIN_READ_PASSWORD", "AUTH_API_KEY",
-            "AUTH_TOKEN_SECRET",
+            "AUTH_HOOK_KEY", "AUTH_TOKEN_SECRET",
         ] {
             secrets["VENCEJO_\(name)"] = try randomHex(bytes: 32)
         }

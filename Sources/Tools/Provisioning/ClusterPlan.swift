@@ -33,7 +33,6 @@ package struct ClusterPlan {
 
         [gateway]
         trusted_proxies = \(list(proxies))  # load balancers
-        protect_streams = true  # only backends close or delete streams
 
         [tls]
         certificates = [\(path("server.crt"))]

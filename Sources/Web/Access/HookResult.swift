@@ -23,6 +23,9 @@ package struct HookResult: Equatable, Sendable {
     package var isExpired = false
     /// Replaces the connection's `meta`.
     package var meta: [UInt8] = []
+    /// Replace the connection's roles and the permissions of its `caps`. Nil keeps them.
+    package var roles: [String]?
+    package var permissions: [RoomPermission]?
     /// The result of an RPC, or the payload that replaces that of a publish.
     package var data: [UInt8]?
     /// A JSON object of strings.

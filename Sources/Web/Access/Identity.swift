@@ -92,6 +92,8 @@ package struct Identity: Equatable, Sendable {
         credentials.end = result.end
         if !result.details.info.isEmpty { credentials.info = result.details.info }
         if !result.meta.isEmpty { credentials.meta = result.meta }
+        if let roles = result.roles { credentials.roles = roles }
+        if let permissions = result.permissions { credentials.permissions = permissions }
     }
 
     /// Identifies the client in logs.

@@ -18,7 +18,7 @@ package enum PolicyRefusal: Int, CaseIterable, Sendable {
     case userRate
     /// Only clients whose token names the room may use it.
     case privateRoom
-    /// The namespace lists no roles, and `auth.default_access` is "deny".
+    /// The namespace lists no roles, and `auth.default_access` is "closed" or "deny".
     case notGranted
     /// `shared_cursor_roles` does not list the client's role.
     case sharedCursor

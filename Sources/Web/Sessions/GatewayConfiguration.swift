@@ -128,8 +128,6 @@ package struct GatewayConfiguration: Sendable {
     }
     /// True if clients are authenticated in some way. Otherwise the names that they claim are taken on trust.
     package var knowsUsers: Bool { tokens != nil || !userHeader.isEmpty || hasAuthorizer }
-    /// Whether clients are kept from choosing the name in their messages.
-    var correctsNames: Bool { knowsUsers || deniesByDefault }
     /// Without `knowsUsers`, a claimed name that starts with this counts as proven, so that it can own messages. Only
     /// the chat of `vencejo cluster` sets it.
     package var trustedUserPrefix: [UInt8]?

@@ -20,14 +20,19 @@ extension HookResult {
         guard max(details.data.count, meta.count) <= TokenClaims.dataMax else {
             throw TokenRefusal(.malformed, "data or meta has more than \(TokenClaims.dataMax >> 10) KiB")
         }
-        isExpired = members.isTrue("expired")
+        isExpired = members.valueText("expired").map { $0 != Array("false".utf8) && $0 != Array("0".utf8) } ?? false
         if let time = try TokenClaims.time(members, "expire_at"), time > 0 { end = time }
-        // Ignoring the filter would show the client messages that it must not see.
-        if members.object("server_tags_filter")?.names.isEmpty == false { unsupported.append("server_tags_filter") }
-        guard let overrides = members.object("override") else { return }
-        func value(_ name: String) -> Bool? { overrides.object(name)?.isTrue("value") }
-        details.isHidden = (value("presence") ?? value("join_leave")) == false
-        details.forcesJoinLeave = value("force_push_join_leave")
+        unsupported = TokenClaims.unsupportedRestrictions(in: members)
+        if hook == .refresh { readGrants(members) }
+    }
+
+    /// Whatever cannot be read grants nothing.
+    private mutating func readGrants(_ members: JSONMembers) {
+        var claims = TokenClaims()
+        claims.readRoles(members, in: "roles")
+        claims.readPermissions(members)
+        if members.has("roles") { roles = claims.roles }
+        if members.has("caps") { permissions = claims.permissions }
     }
 
     private mutating func readPublication(_ members: JSONMembers) throws(TokenRefusal) {

@@ -4,8 +4,8 @@ import JSON
 import Primitives
 import Rooms
 
-/// Reads the claims that Centrifugo's tokens have, so that a backend's tokens work with both. Claims that Centrifugo
-/// does not know do not invalidate a token: ignoring them leaves the client with fewer permissions, and is logged.
+/// Reads the claims that Centrifugo's tokens have, so that a backend's tokens work with both. An unsupported claim
+/// that grants something is ignored and logged. One that restricts the client invalidates the token.
 /// Source: https://centrifugal.dev/docs/server/authentication, channel_token_auth, and pro/capabilities.
 extension TokenClaims {
     /// The maximum number of rooms and permissions in one token.
@@ -27,6 +27,7 @@ extension TokenClaims {
             }
             user = subject
         }
+        try TokenClaims.refuse(TokenClaims.unsupportedRestrictions(in: members))
         readRoles(members, in: rolesName)
         readPermissions(members)
         if members.has("channel") {
@@ -40,6 +41,9 @@ extension TokenClaims {
             connection = members.text("client") ?? []
             details[subscription] = try TokenClaims.details(members)
         } else {
+            guard !TokenClaims.hidesClient(members) else {
+                throw TokenRefusal(.malformed, "override applies to one room: move it into subs")
+            }
             try readRooms(members, merging: isFromHook)
             info = try TokenClaims.info(members)
             readMeta(members)
@@ -109,7 +113,41 @@ extension TokenClaims {
         let mayPublish = members.strings("allow")?.contains(Array("pub".utf8)) == true
         var details = RoomDetails(info: try info(members), data: try bytes(members, "data"), mayPublish: mayPublish)
         details.recoversCache = members.isTrue("cache_recover")
+        details.isHidden = hidesClient(members)
+        details.forcesJoinLeave = override("force_push_join_leave", in: members)
         return details.isEmpty ? nil : details
+    }
+
+    // MARK: Restrictions
+
+    /// The names of the members that restrict a subscription in a way that cannot be obeyed.
+    static func unsupportedRestrictions(in members: JSONMembers) -> [String] {
+        var names: [String] = []
+        if isSet("server_tags_filter", in: members) { names.append("server_tags_filter") }
+        if isSet("override", in: members), members.object("override") == nil { names.append("override in this form") }
+        return names
+    }
+
+    private static func refuse(_ unsupported: [String]) throws(TokenRefusal) {
+        guard let name = unsupported.first else { return }
+        throw TokenRefusal(.malformed, "\(name) is not supported, and ignoring it would allow too much")
+    }
+
+    /// Libraries encode an unset object as null, `{}`, `[]` or `""`.
+    private static func isSet(_ name: String, in members: JSONMembers) -> Bool {
+        members.has(name) && !members.isEmptyArray(name) && members.object(name)?.names.isEmpty != true
+            && members.text(name)?.isEmpty != true
+    }
+
+    /// Members and their joins cannot be hidden separately, so either override hides both.
+    private static func hidesClient(_ members: JSONMembers) -> Bool {
+        override("presence", in: members) == false || override("join_leave", in: members) == false
+    }
+
+    /// Nil if the option is not overridden. Anything but `{"value": true}` or `true` turns it off.
+    private static func override(_ name: String, in members: JSONMembers) -> Bool? {
+        guard let overrides = members.object("override"), overrides.has(name) else { return nil }
+        return overrides.object(name)?.isTrue("value") ?? overrides.isTrue(name)
     }
 
     // MARK: Rooms
@@ -137,7 +175,13 @@ extension TokenClaims {
         for name in names where !name.isEmpty {
             let room = try TokenClaims.room(name, "channels")
             if !rooms.contains(room) { rooms.append(room) }
-            guard let options = subscriptions?.object(String(decoding: name, as: UTF8.self)) else { continue }
+            let member = String(decoding: name, as: UTF8.self)
+            guard let subscriptions, TokenClaims.isSet(member, in: subscriptions) else { continue }
+            guard let options = subscriptions.object(member) else {
+                throw TokenRefusal(.malformed, "the options of a room in subs must be an object with unique names")
+            }
+            try TokenClaims.refuse(TokenClaims.unsupportedRestrictions(in: options))
+            if try TokenClaims.time(options, "expire_at") ?? 0 > 0 { try TokenClaims.refuse(["expire_at in subs"]) }
             details[room] = try TokenClaims.details(options)
         }
     }
@@ -157,7 +201,7 @@ extension TokenClaims {
 
     /// A member's own name may contain dots, as in `https://example.org/roles`. Otherwise dots select nested members,
     /// as in `realm_access.roles`.
-    private mutating func readRoles(_ members: JSONMembers, in name: String) {
+    mutating func readRoles(_ members: JSONMembers, in name: String) {
         var (object, member) = (members, name)
         while !object.has(member) {
             guard let dot = member.firstIndex(of: "."), let inner = object.object(String(member[..<dot])) else {
@@ -174,7 +218,7 @@ extension TokenClaims {
         roles = strings.map { String(decoding: $0, as: UTF8.self) }
     }
 
-    private mutating func readPermissions(_ members: JSONMembers) {
+    mutating func readPermissions(_ members: JSONMembers) {
         guard members.has("caps") else { return }
         guard let rows = members.objects("caps") else {
             return ignored.append("the claim caps, which is not a list of objects")

@@ -89,9 +89,9 @@ extension ClusterConfiguration {
 
     /// The backends that nodes exchange credentials with.
     private var backendOpenings: [Opening] {
-        let calls = "read calls, and auth.api_key in them"
+        let calls = "read calls, and auth.hook_key in them"
         let hooks = sessionHooks.flatMap {
-            plaintext($0.key, $0.url, "read cookies and auth.api_key, and forge answers")
+            plaintext($0.key, $0.url, "read cookies and auth.hook_key, and forge answers")
         }
         return plaintext("auth.token_keys", auth.tokenKeys, "substitute their own keys")
             + plaintext("auth.connect_url", auth.connectURL, "read clients' credentials and admit anybody")

@@ -22,8 +22,8 @@ extension ClusterConfiguration {
             "API key \($0.name): the * in prefixes is not a wildcard; write only the beginning of the rooms' names"
         }
         let callsBackend = !sessionHooks.isEmpty || !gateway.rpcURL.isEmpty || !gateway.routes.isEmpty
-        if callsBackend, !apiKeys.isEmpty, auth.apiKey.isEmpty, auth.hookKey.isEmpty {
-            warnings.append("hooks and RPC calls have no X-API-Key, because named keys are not sent: set auth.hook_key")
+        if callsBackend, !allAPIKeys.isEmpty, auth.hookKey.isEmpty, auth.hookHeaders.isEmpty {
+            warnings.append("hooks and RPC calls have no X-API-Key, because API keys are never sent: set auth.hook_key")
         }
         return warnings
     }

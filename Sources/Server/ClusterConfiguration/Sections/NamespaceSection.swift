@@ -250,8 +250,8 @@ extension ClusterConfiguration.Namespace {
             \.subscribeRoles,
             """
             Roles that may subscribe and read history. Roles come from tokens; clients without one have the role \
-            `anonymous`. Empty: every user, or nobody if `auth.default_access` is `deny`. With `deny`, the role `*` \
-            means every user.
+            `anonymous`. The role `*` means every user, and an empty list nobody. If `auth.default_access` is \
+            `allow`, an empty list means every user, and `*` is an ordinary role.
             """
         ),
         .list("publish_roles", \.publishRoles, "Roles that may publish, with the same rules as `subscribe_roles`."),
@@ -259,8 +259,8 @@ extension ClusterConfiguration.Namespace {
             "shared_cursor_roles",
             \.sharedCursorRoles,
             """
-            Roles that may share a cursor with other users. Empty: every reader, or nobody if `auth.default_access` is \
-            `deny`.
+            Roles that may share a cursor with other users. Empty: nobody, or every reader where \
+            `auth.default_access` leaves rooms open.
             """
         ),
         .boolean(

@@ -26,12 +26,11 @@ final class NodeAPIKeys: Sendable {
         }
     }
 
-    /// What the node sends to hooks. May be empty.
+    /// What the node sends to hooks and RPC backends. May be empty.
     var hookKey: String { outgoing.withLock { $0 } }
 
     private func use(_ configuration: ClusterConfiguration) {
-        let auth = configuration.auth
-        outgoing.withLock { $0 = auth.hookKey.isEmpty ? auth.apiKey.text : auth.hookKey.text }
+        outgoing.withLock { $0 = configuration.auth.hookKey.text }
         let keys = configuration.allAPIKeys.map { entry in
             BackendKey(
                 name: entry.name,

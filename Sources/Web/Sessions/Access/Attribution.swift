@@ -22,9 +22,7 @@ struct Attribution {
 
     /// Redis mode cannot carry the sender outside the payload, so the payload itself is corrected there.
     func correctPayload(of request: inout PublishRequest) {
-        guard !edge.namesSenders, edge.configuration.deniesByDefault, !request.isBinary, !identity.isBackend else {
-            return
-        }
+        guard !edge.namesSenders, edge.correctsNames, !request.isBinary, !identity.isBackend else { return }
         request.data = PlainAttribution.correct(request.data, user: identity.user[...], room: request.channel)
     }
 
@@ -64,4 +62,9 @@ struct Attribution {
     private func reachesPusherClients(_ request: PublishRequest) -> Bool {
         edge.context.pusherApps.hasChannel(RoomName(request.channel))
     }
+}
+
+extension ClientEdge {
+    /// Whether clients are kept from choosing the name in their messages.
+    var correctsNames: Bool { knowsUsers || configuration.deniesByDefault }
 }

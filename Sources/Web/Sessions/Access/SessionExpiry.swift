@@ -65,6 +65,7 @@ struct SessionExpiry {
                 return session.close(.expired)
             }
             session.extend(by: result)
+            if result.roles != nil || result.permissions != nil { session.gate.credentialsChanged() }
         }
     }
 
@@ -74,7 +75,10 @@ struct SessionExpiry {
             // The client may have subscribed again in the meantime.
             let row = session.memberships.firstIndex { $0.name == expired.name && $0.tokenEnd == expired.tokenEnd }
             guard let row else { return }
-            guard let result else { return expel(from: expired.name) }
+            // Only a new subscription can be hidden.
+            guard let result, !result.details.isHidden || expired.details.isHidden else {
+                return expel(from: expired.name)
+            }
             let deadline = schedule(result.end, of: expired)
             (session.memberships[row].tokenEnd, session.memberships[row].tokenDeadline) = (result.end, deadline)
             if !result.details.info.isEmpty { session.memberships[row].details.info = result.details.info }
@@ -83,11 +87,15 @@ struct SessionExpiry {
 
     private func expel(from room: RoomName) { session.dialect?.expel(from: room, .expired) }
 
-    /// The result is nil if the backend refuses an extension.
+    /// The result is nil if the backend refuses an extension, or ties it to a restriction that is not supported.
     private func ask(_ hook: HookEndpoint, about room: RoomName?, _ done: @escaping (HookResult?) -> Void) {
         edge.backends.call(hook, HookRequest(caller: session.gate.caller(), room: room)) { answer in
             guard !session.hasEnded else { return }
             switch answer {
+            case .success(let result) where !result.unsupported.isEmpty:
+                let cause = "\(hook.hook.rawValue): \(result.unsupported.joined(separator: ", ")) is not supported"
+                edge.context.recordRefusal(.backend, cause, client: session.identity.logName)
+                done(nil)
             case .success(let result): done(result.isExpired || result.end ?? .max <= edge.wall ? nil : result)
             case .failure(let refusal) where refusal.isOutage:
                 var result = HookResult()

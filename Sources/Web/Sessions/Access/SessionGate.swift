@@ -196,8 +196,22 @@ struct SessionGate {
         session.memberships.contains { $0.hasToken && $0.name == room && !$0.followsMembers }
     }
 
+    /// Applies the session's new credentials to its permit and its subscriptions.
+    func credentialsChanged() {
+        // The client is already connected, so it stays even if a new role is at its limit.
+        _ = session.connection.acquirePermit(of: session.identity)
+        for membership in session.memberships where !stillAllows(membership) {
+            session.dialect?.expel(from: membership.name, .server)
+        }
+        for membership in session.memberships where membership.sharesCursor(as: session.identity) {
+            if edge.policy.refusal(of: .shareCursor, in: membership.name, by: session.identity) != nil {
+                session.dialect?.expel(from: membership.name, .server)
+            }
+        }
+    }
+
     /// Checks a membership again, after the client's permissions have changed.
-    func stillAllows(_ membership: ClientSession.Membership) -> Bool {
+    private func stillAllows(_ membership: ClientSession.Membership) -> Bool {
         if membership.hasToken, !membership.isGrantedByHook { return true }
         let (room, action) = (membership.guardedRoom, membership.followsMembers ? Action.presence : .read)
         if membership.followsMembers, hasGrant(for: room) { return true }

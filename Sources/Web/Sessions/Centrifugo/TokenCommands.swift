@@ -17,17 +17,7 @@ struct TokenCommands: CommandHandler {
             // After a temporary error, the SDK retries within the old token's grace period.
             return error.remedy == .retryLater ? reply(id, error.connectError) : session.close(error.disconnect)
         }
-        // The roles may have changed. The client is already connected, so it stays even if a new role is at its limit.
-        _ = session.connection.acquirePermit(of: identity)
-        // The new token may grant fewer permissions.
-        for membership in session.memberships where !session.gate.stillAllows(membership) {
-            session.expel(from: membership.name, .server)
-        }
-        for membership in session.memberships where membership.sharesCursor(as: identity) {
-            if edge.policy.refusal(of: .shareCursor, in: membership.name, by: identity) != nil {
-                session.expel(from: membership.name, .server)
-            }
-        }
+        session.gate.credentialsChanged()
         send {
             ReplyEncoder.appendRefresh(
                 id: id,
@@ -39,6 +29,18 @@ struct TokenCommands: CommandHandler {
             )
         }
         if identity.rooms != formerRooms { followRooms(ofTokenAfter: Set(formerRooms)) }
+        followOptions()
+    }
+
+    /// Applies what the new token's `subs` allow to the subscriptions that have no grant of their own.
+    private func followOptions() {
+        for row in session.memberships.indices where !session.memberships[row].hasToken {
+            let (former, options) = (session.memberships[row].details, identity.details[session.memberships[row].name])
+            // Only a new subscription can be hidden, and an SDK renews a server-side one by reconnecting.
+            if options?.isHidden == true, !former.isHidden { return session.close(.insufficientState) }
+            let mayPublish = options?.mayPublish == true
+            if mayPublish != former.mayPublish { session.memberships[row].details.mayPublish = mayPublish }
+        }
     }
 
     /// Leaves the rooms that only the previous token named, and joins those that it did not name. A backend may have
@@ -63,9 +65,14 @@ struct TokenCommands: CommandHandler {
             return reply(id, RequestError.notSubscribed.clientError)
         }
         do throws(TokenRefusal) {
+            let wasHidden = session.memberships[row].details.isHidden
             session.admit(&session.memberships[row], by: try grant(of: token, for: room))
             let timeToLive = session.expiry.timeToLive(of: session.memberships[row])
             send { ReplyEncoder.appendSubRefresh(id: id, timeToLive: timeToLive, as: format, to: &$0) }
+            // Only a new subscription can be hidden. The SDK subscribes again, with the new token.
+            if !wasHidden, session.row(of: room).map({ session.memberships[$0].details.isHidden }) == true {
+                session.expel(from: room, .insufficientState)
+            }
         } catch {
             reply(id, error.subscriptionError)
         }

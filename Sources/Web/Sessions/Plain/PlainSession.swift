@@ -94,9 +94,9 @@ final class PlainSession: ClientSession, SessionProtocol {
     ) {
         let target = room.map(RoomName.init) ?? RoomName(edge.configuration.broadcastRoom)
         guard target.count > 0 else { return refuse(.notAvailable, id) }
-        // An authenticated client cannot impersonate another user.
+        // Where users are known, not even a guest may choose a name.
         var user = user
-        if identity.isAuthenticated || edge.configuration.deniesByDefault {
+        if identity.isAuthenticated || edge.correctsNames {
             var name: [UInt8] = []
             JSONWriter.append(text: identity.user[...], to: &name)
             user = name[...]

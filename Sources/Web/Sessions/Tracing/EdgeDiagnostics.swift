@@ -174,7 +174,7 @@ extension PolicyRefusal {
         case .personalRoom: "the room belongs to another user"
         case .userRate: "over limits.publishes_per_user"
         case .privateRoom: "the token does not name this private room"
-        case .notGranted: "auth.default_access is deny"
+        case .notGranted: "auth.default_access requires a grant"
         case .sharedCursor: "no role in shared_cursor_roles"
         case .addressRate: "over limits.publishes_per_address"
         case .userQuota: "over limits.cluster_publishes_per_user"
