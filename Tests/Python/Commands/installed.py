@@ -122,6 +122,18 @@ def test_installed_secrets_are_optional_and_stay_out_of_the_users_commands() -> 
     (HOME / "token").unlink()
 
 
+def test_a_backup_has_the_installed_key_however_the_file_is_selected() -> None:
+    install()
+    CONFIG.write_text(CONFIG.read_text().partition(",\n")[0] + "]")
+    (ETC / "secrets.env").write_text(f"VENCEJO_BACKUP_KEY={'k' * 42}0=")
+    with service("n1"):
+        until(lambda: run(f"backup --to {SCRATCH.name}/named --config {CONFIG}"), ignoring=[AssertionError])
+        run(f"backup --to {SCRATCH.name}/variable", VENCEJO_CONFIG=str(CONFIG))
+        run(f"backup --to {SCRATCH.name}/directory", cwd=ETC)
+    for name in "named", "variable", "directory":
+        run(f"backup check {name} --require-encryption")
+
+
 def test_health_checks_the_installed_node() -> None:
     install()
     assert "no node answers at 127.0.0.1:9000" in run("health", 1)

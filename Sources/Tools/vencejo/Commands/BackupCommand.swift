@@ -97,11 +97,7 @@ struct BackupCommand: AsyncParsableCommand {
                     "--every needs --to DIR, a directory that exists or an S3 prefix, or --to-command"
                 )
             }
-            // A script that names its file and passes no key expects backups that it can read without one.
-            let takesInstalledKey = configurationOptions.defaultsToInstallation || keyOptions.requireEncryption
-            let configuration = try configurationOptions.load(
-                except: takesInstalledKey ? [] : [BackupKeySource.variable]
-            )
+            let configuration = try configurationOptions.load()
             guard try await job.run(configuration) else { throw ExitCode.failure }
         }
     }

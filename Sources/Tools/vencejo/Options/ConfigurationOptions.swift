@@ -27,17 +27,17 @@ struct ConfigurationOptions: ParsableArguments {
     var path: String { config ?? ConfigurationOptions.impliedPath ?? "cluster.toml" }
 
     /// Nothing selects a file, so `load` takes that of the node which is installed on this machine.
-    var defaultsToInstallation: Bool { ConfigurationOptions.selectsInstallation(config) }
+    private var defaultsToInstallation: Bool { ConfigurationOptions.selectsInstallation(config) }
 
     private static func selectsInstallation(_ config: String?) -> Bool {
         config == nil && impliedPath == nil && Installation.exists
     }
 
     /// Adds the installed node's variables to the environment, unless another configuration is selected.
-    static func adoptVariables(for config: String?, except excluded: Set<String> = []) {
+    static func adoptVariables(for config: String?) {
         let isDefault = selectsInstallation(config)
         guard isDefault || Installation.isConfiguration(config ?? impliedPath ?? "") else { return }
-        let problems = Installation.adoptVariables(except: excluded)
+        let problems = Installation.adoptVariables()
         // Whoever names the file may have passed the secrets too, as systemd does.
         guard isDefault else { return }
         for problem in problems { Output.error("vencejo: warning: \(problem). \(Installation.advice)") }
@@ -46,12 +46,8 @@ struct ConfigurationOptions: ParsableArguments {
     /// Reads and checks the configuration for an operator's command. `reader` is `.node` for a command that acts for a
     /// node, and `.command` for one that only connects to nodes. Prints errors to standard error and exits with code 78
     /// (`EX_CONFIG` of sysexits.h).
-    ///
-    /// - Parameter excluded: variables that must not come from the installation.
-    func load(for reader: ClusterConfiguration.Reader = .command, except excluded: Set<String> = []) throws
-        -> ClusterConfiguration
-    {
-        ConfigurationOptions.adoptVariables(for: config, except: excluded)
+    func load(for reader: ClusterConfiguration.Reader = .command) throws -> ClusterConfiguration {
+        ConfigurationOptions.adoptVariables(for: config)
         guard defaultsToInstallation else { return try read(path, for: reader) }
         var configuration = try read(Installation.configuration, for: reader)
         Installation.resolveDirectories(in: &configuration)

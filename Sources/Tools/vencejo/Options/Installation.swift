@@ -23,12 +23,12 @@ enum Installation {
 
     /// Adds the installed variables to the process's own, which win. OpenSSL reads `SSL_CERT_FILE` only from there.
     /// Returns why files could not be read.
-    static func adoptVariables(except excluded: Set<String>) -> [String] {
+    static func adoptVariables() -> [String] {
         var problems: [String] = []
         for path in ["\(directory)/secrets.env", "\(directory)/commands.env"] where access(path, F_OK) == 0 {
             do throws(ConfigurationError) {
                 let text = try ClusterConfiguration.readFile(path)
-                for (name, value) in EnvironmentFile.variables(in: text) where !excluded.contains(name) {
+                for (name, value) in EnvironmentFile.variables(in: text) {
                     // A secret cannot be given both directly and as a file.
                     let twin = name.hasSuffix("_FILE") ? String(name.dropLast("_FILE".count)) : name + "_FILE"
                     guard ProcessEnvironment.inherited[twin] == nil else { continue }
