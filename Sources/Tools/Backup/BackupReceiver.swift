@@ -11,6 +11,8 @@ struct BackupReceiver: Sendable {
     private static let ownSession: Int32 = 0x80
     /// How long the command gets to exit when the backup is aborted.
     private static let timeoutMilliseconds = 5000
+    /// Debian's /bin/sh has no `pipefail`. Bash follows POSIX when it is started under the name `sh`.
+    private static var shell: String { access("/bin/bash", X_OK) == 0 ? "/bin/bash" : "/bin/sh" }
 
     /// The command's standard input.
     let descriptor: Int32
@@ -40,15 +42,17 @@ struct BackupReceiver: Sendable {
 
         var environment = ProcessEnvironment.inherited
         environment[BackupReceiver.nameVariable] = name
-        let words: [String] = ["sh", "-c", command]
+        // Without `pipefail`, `upload | tee log` would report a backup that was never stored.
+        let words: [String] = ["sh", "-o", "pipefail", "-c", command]
         let argv: [UnsafeMutablePointer<CChar>?] = words.map { strdup($0) } + [nil]
         let envp: [UnsafeMutablePointer<CChar>?] = environment.map { strdup("\($0.key)=\($0.value)") } + [nil]
         defer { for pointer in argv + envp { free(pointer) } }
         var child: pid_t = 0
-        let code = posix_spawn(&child, "/bin/sh", &actions, &attributes, argv, envp)
+        let shell = BackupReceiver.shell
+        let code = posix_spawn(&child, shell, &actions, &attributes, argv, envp)
         guard code == 0 else {
             close(ends[1])
-            throw BackupFailure("/bin/sh", code)
+            throw BackupFailure(shell, code)
         }
         descriptor = ends[1]
         pid = child

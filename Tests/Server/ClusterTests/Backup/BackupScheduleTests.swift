@@ -94,6 +94,13 @@ extension RealProcesses {
             #expect(failure == "the command failed with exit code 4")
         }
 
+        @Test("a pipeline fails if any of its programs does")
+        func pipeline() throws {
+            let failure = BackupSample.failure { try BackupReceiver("{ cat; exit 5; } | cat", name: "").finish() }
+            #expect(failure == "the command failed with exit code 5")
+            try BackupReceiver("cat | cat", name: "").finish()
+        }
+
         @Test("a command never sees the end of a backup that was not finished", .timeLimit(.minutes(1)))
         func unfinished() async throws {
             let file = FileManager.default.temporaryDirectory.path + "/vencejo-upload-\(getpid())"
