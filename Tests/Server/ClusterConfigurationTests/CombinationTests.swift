@@ -135,6 +135,31 @@ import Testing
         try check(after: "[[namespace]]; prefix = 'a'", namespace)
     }
 
+    @Test("keys from a URL need an issuer or an audience, because other customers' tokens may be signed with them")
+    func sharedKeys() throws {
+        let table = """
+            auth.token_keys = 'https://idp.example/keys' => token_issuer
+            auth = { token_keys = 'https://idp.example/keys', token_issuer = 'shop' } =>
+            auth = { token_keys = 'https://idp.example/keys', token_audience = 'shop' } =>
+            auth.token_keys = 'keys.json' =>
+            """
+        try check(table)
+    }
+
+    @Test("client certificates are not demanded on a port that other machines can use without TLS")
+    func clientCertificates() throws {
+        let mutual = "cluster.mode = 'standalone'; tls.certificates = ['c']; tls.keys = ['k']; tls.client_ca = 'a'"
+        let table = """
+            tls.required = false => required
+            tls.required = true =>
+            tls.required = true; admin = { host = '::', password = <16> } =>
+            tls.client_certificates = 'optional' =>
+            tls.allow_plaintext = true =>
+            """
+        try check(after: "\(Self.exposed); \(mutual)", table)
+        try check(after: mutual, "tls.required = false =>")
+    }
+
     @Test("Redis mode refuses what only a cluster can do, and a pool that cannot work")
     func redisMode() throws {
         let table = """

@@ -161,16 +161,28 @@ extension ClusterConfiguration {
     }
 
     private func validateEncryption(_ problems: inout ProblemList) {
-        guard auth.deniesByDefault, !tls.allowsPlaintext else { return }
+        guard !tls.allowsPlaintext else { return }
         var reported: Set<String> = []
-        for listener in activeListeners where listener.audience != .nodes {
-            guard let key = plaintextOpening(of: listener)?.key, reported.insert(key).inserted else { continue }
+        for listener in activeListeners {
+            guard let reason = reasonForTLS(toward: listener.audience),
+                let key = plaintextOpening(of: listener)?.key, reported.insert(key).inserted
+            else { continue }
             problems.add(
                 key,
-                "must be true, because auth.default_access is \"deny\" and \(listener.kind.rawValue) listens on "
-                    + "\(listener.host); behind a proxy that terminates TLS, set tls.allow_plaintext = true"
+                "must be true, because \(reason) and \(listener.kind.rawValue) listens on \(listener.host); behind a "
+                    + "proxy that terminates TLS, set tls.allow_plaintext = true"
             )
         }
+    }
+
+    private func reasonForTLS(toward audience: NodeListener.Audience) -> String? {
+        guard audience != .nodes else { return nil }
+        if auth.deniesByDefault { return "auth.default_access is \"deny\"" }
+        // Operators who use plaintext still have to sign in.
+        guard audience != .operators, !tls.clientAuthorities.isEmpty, tls.clientCertificates == .required else {
+            return nil
+        }
+        return "plaintext clients would bypass tls.client_ca"
     }
 
     private func validateHeartbeats(_ problems: inout ProblemList) {
@@ -261,6 +273,12 @@ extension ClusterConfiguration {
         }
         if auth.tokenKeys.contains("://"), HTTPURL(auth.tokenKeys) == nil {
             problems.add("auth.token_keys", value: .string(auth.tokenKeys), URLSecrets.requirement(for: auth.tokenKeys))
+        } else if auth.tokenKeys.contains("://"), auth.tokenIssuer.isEmpty, auth.tokenAudience.isEmpty {
+            problems.add(
+                "auth.token_issuer",
+                "missing; an identity provider may sign the tokens of all its customers with the keys at "
+                    + "auth.token_keys. Set it to the iss claim of your tokens, or auth.token_audience to their aud"
+            )
         }
         if !auth.userHeader.isEmpty, gateway.takesProxyHeaders {
             problems.add("auth.user_header", "does not work with gateway.proxy_protocol, because clients can write it")

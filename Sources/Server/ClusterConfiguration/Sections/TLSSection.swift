@@ -38,7 +38,7 @@ extension ClusterConfiguration.TLS {
             mayBeEmpty: true,
             """
             PEM file with certificate authorities (CAs) for mTLS: TLS clients must present a certificate signed by one \
-            of them. Empty: no client certificates.
+            of them. Beyond loopback, that needs `required`. Empty: no client certificates.
             """
         ).reloading,
         .choice(
@@ -54,8 +54,8 @@ extension ClusterConfiguration.TLS {
             "allow_plaintext",
             \.allowsPlaintext,
             """
-            With `auth.default_access = "deny"`: start without `tls.required` and `admin.tls`, for example behind a \
-            proxy that terminates TLS.
+            With `auth.default_access = "deny"` or `client_ca`: start without `tls.required` and `admin.tls`, for \
+            example behind a proxy that terminates TLS.
             """
         ),
     ]

@@ -108,8 +108,8 @@ extension RealProcesses {
                 guard let client = issuer.accept(), client.receive()?.isEmpty == false else { return }
                 client.send("HTTP/1.1 200 OK\r\nContent-Length: \(keys.utf8.count)\r\n\r\n\(keys)")
             }
-            try await ProcessCluster.run(oneNode("[auth]\ntoken_keys = \"http://127.0.0.1:\(issuer.localPort)/\"")) {
-                cluster in
+            let auth = "[auth]\ntoken_issuer = 'shop'\ntoken_keys = 'http://127.0.0.1:\(issuer.localPort)/'"
+            try await ProcessCluster.run(oneNode(auth)) { cluster in
                 try await cluster.startAndAwaitReady()
                 #expect(try await hasLogged(cluster, "token signing keys"))
                 #expect(cluster.log(0).first { $0.contains("token signing keys") }?.contains("reloaded") == true)

@@ -29,7 +29,10 @@ import Tokens
         let keys = NodeAPIKeys(setup, [])
         for (text, reason) in [
             (api, "turning off tokens"), (tokens, "removing the last API key"),
-            (tokens + api + "auth.token_keys = 'https://127.0.0.1:1/keys'", "changing the URL"),
+            (
+                tokens + api + "auth.token_issuer = 'i'\nauth.token_keys = 'https://127.0.0.1:1/keys'",
+                "changing the URL"
+            ),
         ] {
             let failure = await NodeScene.failure { _ = try setup.live.apply(scene.configuration(text)) }
             #expect(failure.contains(reason))
