@@ -46,6 +46,10 @@ package struct ClusterConfiguration: Sendable, Equatable {
     package var resp = RESP()
     /// For each table with indexed environment variables, such as `namespace.0`, how the file names it.
     var variableTargets: [String: String] = [:]
+    /// Whether the file or the environment sets `auth.default_access`.
+    var namesDefaultAccess = false
+    /// The number of namespaces in the file and the environment, without the implied ones.
+    var listedNamespaces = 0
     /// Valid but questionable settings, which are printed at startup.
     package var warnings: [String] = []
 

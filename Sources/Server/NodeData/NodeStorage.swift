@@ -236,6 +236,7 @@ package struct NodeStorage: Sendable {
     /// Saves the cluster that the node has formed. From then on, the node belongs to it.
     package func save(_ formation: Formation, _ members: MemberList, levels: [NodeID: UInt16]) async throws {
         if !levels.isEmpty { try await write(FounderLevels.file, FounderLevels.encode(levels)) }
+        try await write(EarlierRelease.marker, [1])
         try await write(Formation.file, formation.encoded)
         try await write(MemberList.file, members.encoded)
     }

@@ -7,7 +7,7 @@ extension ClusterConfiguration {
     /// Variables that begin like an override but have another purpose: for commands, for building the program, and for
     /// its tests.
     package static let reservedVariables: Set<String> = [
-        "VENCEJO_AWS_STRICT", "VENCEJO_BACKUP_KEY", "VENCEJO_CONFIG", "VENCEJO_NODE",
+        "VENCEJO_BACKUP_KEY", "VENCEJO_CONFIG", "VENCEJO_NODE",
         "VENCEJO_OPTIMIZES", "VENCEJO_SANITIZED", "VENCEJO_SUITES", "VENCEJO_WARNINGS_AS_ERRORS",
         "VENCEJO_FUZZES", "VENCEJO_PLANTED", "VENCEJO_WITHOUT_REDIS",
         "VENCEJO_BIN", "VENCEJO_CENTRIFUGE_JS", "VENCEJO_LINT_TOOLS",
@@ -73,9 +73,13 @@ extension ClusterConfiguration {
         configuration.decodeSections(members, &problems)
         configuration.decodeArrays(arrays, &variables, &problems)
         // Apply REDIS_URL and the like first, because a VENCEJO_REDIS_… variable for the same setting is more specific.
+        let selection = RedisSelection(environment, file: members, configuration)
         Redis.apply(environment, to: &configuration, &problems)
         configuration.httpClient.readProxyVariables(environment)
         for section in SectionBinding.all { section.override(&variables, &configuration, &problems) }
+        selection.check(configuration, &problems)
+        configuration.namesDefaultAccess =
+            members.has("default_access", in: "auth") || environment["VENCEJO_AUTH_DEFAULT_ACCESS"] != nil
         if configuration.redisEnabled { configuration.redis.readParameters(&problems) }
         if reader == .node { configuration.openTelemetry.readVariables(environment) }
         // Decode the namespaces after the overrides, because they inherit the log's retention.
@@ -157,6 +161,7 @@ extension ClusterConfiguration {
         var initial = Namespace()
         initial.retention = log.retention
         namespaces = arrays.read("namespace", initial, Namespace.settings, &variables, &problems)
+        listedNamespaces = namespaces.count
         if !namespaces.contains(where: { $0.prefix.isEmpty }) {
             initial.isImplied = true
             initial.storesRedisPublishes = false
@@ -181,5 +186,13 @@ extension ClusterConfiguration {
         for (index, profile) in heartbeats.enumerated() {
             variables.read("heartbeat.\(profile.name)", HeartbeatProfile.settings, into: &heartbeats[index], &problems)
         }
+    }
+}
+
+extension [TOMLMember] {
+    /// Whether the top level of a file has a table with this key.
+    func has(_ key: String, in table: String) -> Bool {
+        guard case .table(let members)? = first(where: { $0.key == table })?.value else { return false }
+        return members.contains { $0.key == key }
     }
 }

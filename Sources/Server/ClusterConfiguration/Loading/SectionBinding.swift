@@ -78,7 +78,7 @@ struct SectionBinding: Sendable {
             guard let setting = settings.first(where: { $0.key == member.key }) else {
                 let known = settings.map(\.key).joined(separator: ", ")
                 // Without the value, because the key may be a misspelt secret.
-                problems.add(keyPath, "unknown key; [\(path)] has \(known)")
+                problems.add(keyPath, RemovedSettings.reason(forKey: keyPath) ?? "unknown key; [\(path)] has \(known)")
                 continue
             }
             guard let refusal = setting.assign(member.value, &section) else { continue }

@@ -74,6 +74,10 @@ struct SettingVariables {
 
     func reportUnread(_ problems: inout ProblemList) {
         for name in unread.keys.sorted() {
+            if let reason = RemovedSettings.reason(forVariable: name) {
+                problems.add(variable: name, reason)
+                continue
+            }
             problems.add(
                 variable: name,
                 "no such setting; write VENCEJO_<SECTION>_<KEY>, or VENCEJO_<TABLE>_<INDEX>_<KEY> for [[namespace]] "

@@ -135,8 +135,8 @@ extension ClusterConfiguration.Cluster {
             \.backplane,
             """
             How messages travel between nodes. `cluster`: through the built-in log. `redis`: through the external \
-            server configured in `[redis]`. `REDIS_ENABLED=true` in the environment also selects `redis` \
-            (docs/redis/redis-mode.md).
+            server configured in `[redis]`. `REDIS_ENABLED=true` also selects `redis`, but only for a single node \
+            whose file describes no cluster (docs/redis/redis-mode.md).
             """
         ),
         .integer(

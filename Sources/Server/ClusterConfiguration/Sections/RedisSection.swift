@@ -122,7 +122,7 @@ extension ClusterConfiguration.Redis {
             \.enabled,
             """
             With `false`, nodes do not connect to Redis and run on their own, as in standalone mode. Variable: \
-            `REDIS_ENABLED`.
+            `REDIS_ENABLED`, which cannot separate the nodes of one file.
             """
         ),
         .boolean(
@@ -378,8 +378,9 @@ extension ClusterConfiguration.Redis {
         ("REDIS_RETRY_ON_TIMEOUT", "retry_on_timeout"), ("REDIS_RETRY_ATTEMPTS", "retry_attempts"),
     ]
 
-    /// Applies these variables. `REDIS_ENABLED=true` is enough to select Redis as the backplane. Other variables then
-    /// have the same defaults as in those servers: Pub/Sub is off unless `REDIS_PUBSUB_ENABLED` turns it on.
+    /// Applies these variables. `REDIS_ENABLED=true` selects Redis as the backplane, where `RedisSelection` allows that.
+    /// Other variables then have the same defaults as in those servers: Pub/Sub is off unless `REDIS_PUBSUB_ENABLED`
+    /// turns it on.
     static func apply(
         _ environment: [String: String],
         to configuration: inout ClusterConfiguration,
@@ -391,7 +392,7 @@ extension ClusterConfiguration.Redis {
             problems.add(variable: name, text: setting.isSecret ? nil : text, refusal.reason)
         }
         guard environment["REDIS_ENABLED"] != nil, configuration.redis.enabled,
-            configuration.cluster.backplane == .cluster
+            configuration.cluster.backplane == .cluster, environment["VENCEJO_CLUSTER_BACKPLANE"] == nil
         else { return }
         configuration.cluster.backplane = .redis
         if environment["REDIS_PUBSUB_ENABLED"] == nil { configuration.redis.pubsubEnabled = false }

@@ -34,6 +34,8 @@ final class NodeGossip: @unchecked Sendable {
     private let connections: RankedLock<[Int]>
     private let isDraining = RankedLock(.registry, false)
     private var currentFaults = GossipFaults()
+    /// The node has started without a cluster, and is not yet known to be a member of one.
+    private var isNewcomer: Bool
 
     private static let interval = Interval.milliseconds(200)
     /// Replaces `interval` while the node is asleep and the members stay the same.
@@ -50,6 +52,7 @@ final class NodeGossip: @unchecked Sendable {
         let configuration = node.configuration
         let own = node.setup.own
         self.node = node
+        isNewcomer = node.storage.members == nil && node.setup.joinsIfEmpty
         runtimes = shards.runtimes
         limit = configuration.limits.maxConnections
         connections = RankedLock(.registry, Array(repeating: 0, count: runtimes.count))
@@ -158,6 +161,7 @@ final class NodeGossip: @unchecked Sendable {
         let members = gossip.members
         if runtimes[0].broker.isAsleep, now - checkedAt < NodeGossip.sleepInterval, members == checked { return }
         (checkedAt, checked) = (now, members)
+        if isNewcomer { checkDefaults(beside: members) }
         node.members.see(members)
         announce(now)
         followOwnName(now)
@@ -180,6 +184,22 @@ final class NodeGossip: @unchecked Sendable {
             levels: Dictionary(members.map { ($0.node, $0.metadata.featureLevel) }) { min($0, $1) }
         )
         redirect(alive)
+    }
+
+    /// A node that replaces one of an earlier release serves the same clients, although its directory is empty. This
+    /// runs before it links to the members, so it exits before it can be admitted.
+    private func checkDefaults(beside members: [Member]) {
+        let hasEarlier = members.contains {
+            $0.state.isLive && !$0.metadata.isJoining && EarlierRelease.includes(version: $0.metadata.version)
+        }
+        if hasEarlier, let changed = ChangedDefaults(in: node.setup.live.current) {
+            LogOutput.standardError.write("vencejo: \(changed)\n")
+            node.logger.endProcess("the cluster has nodes with other defaults", status: NodeError.configurationStatus)
+        }
+        guard node.members.hasThisNode else { return }
+        isNewcomer = false
+        // Without the marker, the next start at worst asks for a choice.
+        node.writer.writeMeta(EarlierRelease.marker, [1]) { _ in }
     }
 
     /// Announces a new address when the node's name has one. After a container has moved, DNS still gives its previous

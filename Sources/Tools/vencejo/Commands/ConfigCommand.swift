@@ -2,6 +2,7 @@ import ArgumentParser
 import ClusterConfiguration
 import CommandKit
 import NodeAccess
+import NodeData
 import NodeMonitoring
 
 /// `vencejo config`.
@@ -37,6 +38,8 @@ struct ConfigCommand: AsyncParsableCommand {
 
         func run() async throws {
             let configuration = try configurationOptions.load(for: .node)
+            let directories = configuration.nodes.map(\.dataDirectory)
+            try ServeCommand.checkDefaults(configuration, directories: directories)
             let others = configuration.discoveryName.map { " and those at \($0)" }
             let nodes = configuration.nodes.map(\.id).joined(separator: ", ") + (others ?? "")
             // Until other nodes join, there are at most as many replicas as nodes.
@@ -52,6 +55,11 @@ struct ConfigCommand: AsyncParsableCommand {
             }
             for problem in NodeWarnings.files(configuration) {
                 Output.line("warning: a node would not start on this machine as this user: \(problem)")
+            }
+            // The nodes' data may be on other machines.
+            if let changed = ChangedDefaults(in: configuration), directories.allSatisfy({ VacantDirectory($0) != nil })
+            {
+                Output.line("note: only if you are upgrading, \(changed)")
             }
             if print { for line in configuration.lines { Output.line(line) } }
             if production { try listOpenings(configuration) }

@@ -74,6 +74,7 @@ struct ServeCommand: AsyncParsableCommand {
             }
         }
         applyDataOption(to: &configuration)
+        try ServeCommand.checkDefaults(configuration, directories: [configuration.nodes[index].dataDirectory])
         LogThreshold.set(logLevel ?? Logger.Level(configuration.admin.logLevel))
         let format = configuration.admin.logFormat
         LoggingSystem.bootstrap { ThresholdLogHandler(label: $0, format: format) }
@@ -105,6 +106,16 @@ struct ServeCommand: AsyncParsableCommand {
         }
     }
 
+    /// Prints the choices and exits with 78 if a node with one of these data directories must not take new defaults.
+    static func checkDefaults(_ configuration: ClusterConfiguration, directories: [String]) throws {
+        do throws(ChangedDefaults) {
+            for directory in directories { try EarlierRelease.check(configuration, directory: directory) }
+        } catch {
+            Output.error("vencejo: \(error)")
+            throw ExitCode(NodeError.configurationStatus)
+        }
+    }
+
     /// Applies `--data` to the nodes' data directories.
     private func applyDataOption(to configuration: inout ClusterConfiguration) {
         guard let data else { return }
@@ -122,9 +133,11 @@ struct ServeCommand: AsyncParsableCommand {
             { LogThreshold.set(explicit ?? Logger.Level(new.admin.logLevel)) }
         }
         let path = configurationOptions.path
+        let directory = configuration.node(id: name)?.dataDirectory ?? ""
         let reload = ConfigurationReload(of: name, live, logger) {
             var new = try ClusterConfiguration.load(path: path, environment: ProcessEnvironment.all)
             applyDataOption(to: &new)
+            try EarlierRelease.check(new, directory: directory)
             return new
         }
         if watchConfig { Task.detached { try await reload.watch(path) } }

@@ -5,6 +5,7 @@ import ClusterConfiguration
 import CommandKit
 import EventLoops
 import Node
+import NodeData
 import Restore
 
 /// `vencejo takeover`.
@@ -34,6 +35,8 @@ struct TakeoverCommand: AsyncParsableCommand {
                 guard configuration.cluster.backplane == .cluster else {
                     throw ValidationError("set backplane = \"cluster\" in the file, and unset REDIS_ENABLED")
                 }
+                // The cluster serves the clients of Redis mode.
+                try EarlierRelease.check(configuration.overRedis(), directory: node.dataDirectory)
                 let owner = DirectoryOwner(of: node.dataDirectory)
                 try DirectoryTree.make(node.dataDirectory)
                 let identity = try TakeoverFounding.found(configuration, by: node, at: WallClock.now())

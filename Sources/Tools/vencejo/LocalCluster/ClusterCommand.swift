@@ -46,6 +46,8 @@ struct ClusterCommand: AsyncParsableCommand {
 
     func run() async throws {
         var configuration = try configurationOptions.loadToRun()
+        // Each node would print the same refusal.
+        if !fresh { try ServeCommand.checkDefaults(configuration, directories: directories(configuration)) }
         var path = configurationOptions.path
         if let nodes, nodes != configuration.nodes.count {
             guard (configuration.nodes.count...WiderCluster.nodesMax).contains(nodes) else {
@@ -99,9 +101,12 @@ struct ClusterCommand: AsyncParsableCommand {
         if code != .success { throw code }
     }
 
+    private func directories(_ configuration: ClusterConfiguration) -> [String] {
+        configuration.nodes.map { node in data.map { "\($0)/\(node.id)" } ?? node.dataDirectory }
+    }
+
     private func deleteData(_ configuration: ClusterConfiguration) throws {
-        for node in configuration.nodes {
-            let path = data.map { "\($0)/\(node.id)" } ?? node.dataDirectory
+        for path in directories(configuration) {
             guard DirectoryTree.removeData(path) else {
                 Output.error(
                     "vencejo: \(path) is inaccessible or does not look like a node's data directory: not deleted"
