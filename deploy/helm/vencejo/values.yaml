@@ -14,12 +14,14 @@ clusterDomain: cluster.local
 bindAddress: 0.0.0.0  # "::" if pods have IPv6 addresses.
 
 # cluster.toml, without [[node]] tables and secrets. A change restarts the pods one at a time.
-# By default, every client needs a token, and may then use any room.
+# By default, a client may use only the rooms that its token grants, and Redis channels are plain Pub/Sub.
+# The default sets nothing, so that a pod with data of an earlier release can tell that nobody has chosen these.
 config: |
-  [[namespace]]
-  prefix = ""
-  anonymous_subscribe = false
-  anonymous_publish = false
+  # To grant access by role, and store whatever is published to these rooms:
+  # [[namespace]]
+  # prefix = "chat:"
+  # subscribe_roles = ["member"]
+  # publish_roles = ["member"]
 # Instead of restarting, the pods reload a changed `config` once Kubernetes has updated their file. Settings that need a
 # restart then wait for `kubectl rollout restart`.
 reloadConfig: false

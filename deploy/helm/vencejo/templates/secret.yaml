@@ -10,5 +10,9 @@ data:
   {{- range list "CLUSTER_SECRET" "ADMIN_PASSWORD" "AUTH_TOKEN_SECRET" "AUTH_API_KEY" "RESP_PASSWORD" }}
   VENCEJO_{{ . }}: {{ get $old (print "VENCEJO_" .) | default (randAlphaNum 48 | b64enc) }}
   {{- end }}
+  {{- /* Adding it to an existing Secret would change what the hooks receive. */}}
+  {{- if or (not $old) $old.VENCEJO_AUTH_HOOK_KEY }}
+  VENCEJO_AUTH_HOOK_KEY: {{ $old.VENCEJO_AUTH_HOOK_KEY | default (randAlphaNum 48 | b64enc) }}
+  {{- end }}
   VENCEJO_BACKUP_KEY: {{ $old.VENCEJO_BACKUP_KEY | default (randBytes 32 | b64enc) }}
 {{- end }}

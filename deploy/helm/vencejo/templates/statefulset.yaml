@@ -1,11 +1,16 @@
 {{- $name := include "vencejo.name" . }}
 {{- $pods := include "vencejo.node" . }}
+{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- $replicas := .Values.replicas }}
 {{- if .Values.restore.args }}
   {{- $replicas = 0 }}
 {{- else if and .Values.autoscaling.enabled $replicas }}
   {{- /* Omitting the field would reset it to 1. */}}
-  {{- $replicas = lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "replicas" 0 | max $replicas }}
+  {{- $replicas = dig "spec" "replicas" 0 $live | max $replicas }}
+{{- end }}
+{{- $hasNewDefaults := or .Release.IsInstall (dig "metadata" "annotations" "vencejo/defaults" "" $live) }}
+{{- if not $hasNewDefaults }}
+  {{- include "vencejo.checkDefaults" . }}
 {{- end }}
 {{- if and .Release.IsUpgrade $replicas }}
   {{- include "vencejo.checkUpgrade" (list . (sha256sum $pods)) }}
@@ -14,7 +19,11 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   {{- include "vencejo.metadata" (list . "") | nindent 2 }}
-  annotations: {checksum/pods: {{ sha256sum $pods | quote }}}
+  annotations:
+    checksum/pods: {{ sha256sum $pods | quote }}
+    {{- if $hasNewDefaults }}
+    vencejo/defaults: 0.7.0
+    {{- end }}
 spec:
   replicas: {{ $replicas }}
   serviceName: {{ $name }}-peers
