@@ -3,6 +3,7 @@ import AdminClient
 import ArgumentParser
 import ClusterConfiguration
 import CommandKit
+import NodeKit
 import Primitives
 
 /// Sends requests that concern the whole cluster to any node that answers.
@@ -11,7 +12,9 @@ enum AnyNode {
     static func send(_ method: String, _ path: String, _ options: ConfigurationOptions) async throws -> [UInt8] {
         let cluster = await ClusterAdmin.open(try options.load())
         var failures: [String] = []
-        for endpoint in cluster.endpoints {
+        // During an upgrade, only the nodes of this version are sure to do what the command promises.
+        let isCurrent: (ClusterAdmin.Endpoint) -> Bool = { $0.report.version == BuildInfo.version }
+        for endpoint in cluster.endpoints.filter(isCurrent) + cluster.endpoints.filter({ !isCurrent($0) }) {
             do {
                 return try await endpoint.client.body(of: method, path, timeout: .seconds(12))
             } catch let refusal as AdminClient.Refusal where !refusal.isRetryableElsewhere {

@@ -150,12 +150,13 @@ def test_a_command_goes_to_the_next_node_unless_it_was_refused():
 
 def test_changes_are_sent_as_typed():
     plan = {"moves": [{"partition": 3, "from": ["a", "b"], "to": ["c", "d"]}]}
-    paths = ["/move", "/revoke", "/stay", "/weight", "/follow", "/detach"]
+    paths = ["/move", "/revoke", "/stay", "/weight", "/follow", "/detach", "/activate"]
     cluster = Cluster(Node("n1", dict.fromkeys(paths, {}) | {"/rebalance": plan}))
     for line, target in [
         ("move 3 n2", "move?partition=3&node=n2"), ("leave n2 --cancel", "stay?node=n2"),
-        ("weight n2 5", "weight?node=n2&weight=5"), ("revoke é&1", "revoke?user=%c3%a9%261&for=30d"),
-        ("revoke a --for 2h --undo", "revoke?user=a&for=2h&undo=1"), ("rebalance", "rebalance"),
+        ("weight n2 5", "weight?node=n2&weight=5"), ("revoke é&1", "revoke?user=%c3%a9%261&for=forever"),
+        ("revoke a --for 2h", "revoke?user=a&for=2h"), ("revoke a --undo", "revoke?user=a&undo=1"),
+        ("rebalance", "rebalance"), ("activate", "activate"),
         ("region follow", "follow"), ("region detach", "detach"),
     ]:
         cluster.run(line, 0, sent=f"n1 POST /{target}")

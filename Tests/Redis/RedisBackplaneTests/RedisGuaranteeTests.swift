@@ -237,7 +237,29 @@ import Testing
         #expect(log.times.isEmpty)
     }
 
-    @Test("a shorter revocation ends a longer one, also on a node that was disconnected until it had ended")
+    @Test("a later revocation keeps the longer period, even if its node had not heard of that", arguments: [true, false])
+    func longestRevocation(hasHeard: Bool) throws {
+        let redis = ModelRedis("h")
+        let ann = Array("ann".utf8)
+        var (first, second, fresh) = (RevocationLog(names), RevocationLog(names), RevocationLog(names))
+        _ = redis.answer(try #require(first.revoke(ann, for: RevocationRecord.forever, at: 1000)))
+        refresh(&first, from: redis)
+        if hasHeard { refresh(&second, from: redis) }
+        _ = redis.answer(try #require(second.revoke(ann, for: .seconds(60), at: 2000)))
+        for _ in 0..<3 { refresh(&first, from: redis, at: 2000) }
+        let year: Timestamp = 365 * 86_400_000
+        refresh(&first, from: redis, at: year)
+        refresh(&fresh, from: redis, at: year)
+        #expect(first.times == [ann: 2000] && fresh.times == [ann: 2000])
+
+        _ = redis.answer(try #require(first.revoke(ann, for: nil, at: year)))
+        refresh(&first, from: redis, at: year)
+        #expect(first.times.isEmpty)
+        refresh(&first, from: redis, at: 2 * year)
+        #expect(redis("XLEN p:revocations") == .integer(0), "an undo is not remembered forever")
+    }
+
+    @Test("after an undo, a shorter revocation ends, also on a node that was disconnected until it had ended")
     func shortenedRevocation() throws {
         let redis = ModelRedis("h")
         let ann = Array("ann".utf8)
@@ -246,6 +268,8 @@ import Testing
         _ = redis.answer(try #require(present.revoke(ann, for: .seconds(3600), at: 1000)))
         refresh(&present, from: redis)
         refresh(&absent, from: redis)
+        _ = redis.answer(try #require(present.revoke(ann, for: nil, at: 1500)))
+        refresh(&present, from: redis, at: 1500)
         _ = redis.answer(try #require(present.revoke(ann, for: .seconds(1), at: 2000)))
         refresh(&present, from: redis, at: 2000)
         refresh(&present, from: redis, at: 3000)

@@ -9,7 +9,15 @@ package struct RevocationRecord: Equatable, Sendable {
     /// has not expired by then works again.
     package let until: Timestamp
 
+    /// The period of a revocation that is to stay: 200 years.
+    package static let forever = Interval.seconds(200 * 365 * 86_400)
+
     package init(since: Timestamp, until: Timestamp) { (self.since, self.until) = (since, until) }
+
+    /// Returns the record that covers the tokens of both, and ends with the later one.
+    package func merged(with other: RevocationRecord?) -> RevocationRecord {
+        other.map { RevocationRecord(since: max(since, $0.since), until: max(until, $0.until)) } ?? self
+    }
 
     package init?(decoding value: [UInt8]) {
         guard let record = try? value.decoded({ reader throws(DecodeError) in try Self(from: &reader) }) else {

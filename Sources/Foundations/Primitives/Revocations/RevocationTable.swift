@@ -40,7 +40,7 @@ package struct RevocationTable: Equatable, Sendable {
 
     package static let refusal = """
         the limit of 1,000,000 revoked users, or 64 MiB of revocations, is reached: rotate the signing key instead, \
-        or revoke for a shorter time
+        or undo revocations whose tokens have expired. Those made with --for end by themselves
         """
 
     package subscript(user: [UInt8]) -> RevocationRecord? {

@@ -57,6 +57,9 @@ package struct RevocationLog: Sendable {
 
     private static let pageSize = 1000
     private static let repairsMax = 50_000
+    /// How long an undo is remembered at most, in milliseconds. A node that has been running without Redis for longer
+    /// writes the revocation back.
+    private static let undoMemory: Timestamp = 30 * 86_400_000
 
     /// The latest record of each user.
     private struct Records {
@@ -103,8 +106,12 @@ package struct RevocationLog: Sendable {
         let known = records[user]
         guard known != nil || period == nil || table.usage < 1 else { return nil }
         let since = max(now, (known?.since ?? 0) + 1)
-        let until = period.map { since + $0.milliseconds } ?? known?.until ?? now
-        return append(Record(user: user, since: since, until: until, isLifted: period == nil))
+        guard let period else {
+            let until = min(known?.until ?? now, since + Self.undoMemory)
+            return append(Record(user: user, since: since, until: until, isLifted: true))
+        }
+        let record = RevocationRecord(since: since, until: since + period.milliseconds).merged(with: table[user])
+        return append(Record((user, record), isLifted: false))
     }
 
     /// Returns the command that makes a revocation cover a token with a later date, if it does not already.
@@ -130,10 +137,13 @@ package struct RevocationLog: Sendable {
 
     /// Adopts what a pass has read. Returns the commands that restore lost records and delete obsolete ones.
     package mutating func finish(_ pass: Pass, at now: Timestamp) -> [RESPCommand] {
+        var shortened: Set<[UInt8]> = []
         for (_, record) in pass.entries {
             let known = records[record.user]
             let winner = known.flatMap { record.supersedes($0) ? nil : $0 } ?? record
-            let end = max(latestEnds[record.user] ?? 0, known?.until ?? 0, record.until)
+            let longest = max(known?.until ?? 0, record.until)
+            if !winner.isLifted, longest > winner.until { shortened.insert(record.user) }
+            let end = min(max(latestEnds[record.user] ?? 0, longest), winner.since + Self.undoMemory)
             latestEnds[record.user] = end > winner.until ? end : nil
             guard winner != known else { continue }
             if let known { records.remove(known) }
@@ -141,6 +151,9 @@ package struct RevocationLog: Sendable {
             revision += 1
         }
         last = pass.last
+        if !shortened.isEmpty {
+            if pass.isFull { restorePeriods(of: shortened, from: pass) } else { nextFullPass = now }
+        }
         for record in records.ended(by: now) { end(record, at: now) }
         guard pass.isFull else { return [] }
         var missing = records
@@ -157,6 +170,19 @@ package struct RevocationLog: Sendable {
         let repairs = lost.isEmpty ? deletions : lost.map(append)
         nextFullPass = repairs.isEmpty ? now + 600_000 : now
         return repairs
+    }
+
+    /// Two nodes may revoke a user at the same moment, each unaware of the other's period. The longest period in the
+    /// stream since the last undo counts. What only this node remembers does not, because it may have missed an undo.
+    private mutating func restorePeriods(of users: Set<[UInt8]>, from pass: Pass) {
+        let affected: [Record] = pass.entries.map(\.record).filter { users.contains($0.user) }
+        for (user, history) in Dictionary(grouping: affected, by: \.user) {
+            let undone: Timestamp = history.filter(\.isLifted).map(\.since).max() ?? 0
+            let until: Timestamp = history.filter { !$0.isLifted && $0.since >= undone }.map(\.until).max() ?? 0
+            guard let latest = table[user], latest.until < until else { continue }
+            records.insert(Record(user: user, since: latest.since, until: until, isLifted: false))
+            revision += 1
+        }
     }
 
     /// If the record has replaced a longer one, it is lifted rather than forgotten. A node that missed the replacement

@@ -264,13 +264,14 @@ final class NodeRecords: @unchecked Sendable {
             !batch.contains(where: { $0.user == next.user })
         {
             waitingRevocations.removeFirst()
-            let current = known.revocations[next.user] ?? RevocationRecord(since: 0, until: 0)
-            if let record = next.record, current.since >= record.since, current.until >= record.until {
+            let current = known.revocations[next.user]
+            // Only an undo shortens a revocation.
+            let record = next.record?.merged(with: current)
+            if record != nil, record == current {
                 next.done(.done)
             } else if next.deadline <= MonotonicClock.now() {
                 next.done(.failed("no majority has confirmed the change in time: try again"))
             } else {
-                let record = next.record.map { RevocationRecord(since: max($0.since, current.since), until: $0.until) }
                 let row = ClusterRecords.Change.Row.revocation(of: next.user, record)
                 // A row beyond a limit must not fail the others.
                 if let reason = known.refusal(of: .init(revision: known.revision, rows: rows + [row]), at: level) {
@@ -294,15 +295,18 @@ final class NodeRecords: @unchecked Sendable {
         }
     }
 
-    /// Adds revocations from Redis mode, except where the cluster has a later one. Called on any thread.
+    /// Merges revocations from Redis mode into those of the cluster. Called on any thread.
     func adopt(
         revocations: [RevocationTable.Row],
         done: @escaping @Sendable (Outcome) -> Void
     ) {
         inboxes.post(
             .call { [self] runtime in
-                let rows = revocations.filter { $0.record.since > known.revocations[$0.user]?.since ?? 0 }
-                    .map { ClusterRecords.Change.Row.revocation(of: $0.user, $0.record) }
+                let rows = revocations.compactMap { user, record -> ClusterRecords.Change.Row? in
+                    let current = known.revocations[user]
+                    let merged = record.merged(with: current)
+                    return merged == current ? nil : .revocation(of: user, merged)
+                }
                 if rows.isEmpty { done(.done) } else { change(rows, revision: nil, by: runtime, done) }
             },
             to: 0

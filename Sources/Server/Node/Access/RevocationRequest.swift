@@ -14,12 +14,19 @@ struct RevocationRequest {
         _ body: (RevocationRequest) async -> CommandOutcome
     ) async -> CommandOutcome {
         guard let user = parameters["user"], !user.isEmpty else { return .invalid("whose tokens? user=ann") }
-        let period = SettingText.duration(parameters["for"] ?? "720h")
-        guard let period, .seconds(1)...(.seconds(3660 * 86_400)) ~= period else {
-            return .invalid("for how long? from 1s to 3660d: the longest time that a token or certificate is valid")
+        guard let period = period(parameters["for"] ?? "forever") else {
+            return .invalid("for how long? forever, or from 1s to 3660d: the lifetime of a token or certificate")
         }
         let negatives = ["false", "0", "no", "off", "none", "null", "nil", "undefined"]
         let revokes = negatives.contains(parameters["undo", default: "false"].lowercased())
         return await body(RevocationRequest(user: Array(user.utf8), period: revokes ? period : nil))
+    }
+
+    private static func period(_ text: String) -> Interval? {
+        if text == "forever" { return RevocationRecord.forever }
+        guard let period = SettingText.duration(text), .seconds(1)...(.seconds(3660 * 86_400)) ~= period else {
+            return nil
+        }
+        return period
     }
 }

@@ -78,9 +78,12 @@ struct RevokeCommand: AsyncParsableCommand {
 
     @Option(
         name: .customLong("for"),
-        help: "How long to keep the revocation: the longest lifetime of the user's tokens or certificates, e.g. 24h."
+        help: """
+            How long to keep the revocation: the longest lifetime of the user's tokens or certificates, e.g. 24h. An \
+            existing revocation is never shortened.
+            """
     )
-    var period = "720h"
+    var period = "forever"
 
     @Flag(name: .long, help: "Accept the user's tokens again.")
     var undo = false
@@ -88,10 +91,11 @@ struct RevokeCommand: AsyncParsableCommand {
     @OptionGroup var configurationOptions: ConfigurationOptions
 
     func run() async throws {
-        guard let period = SettingText.duration(period) else {
-            throw ValidationError("--for must be a duration such as 24h or 30m")
+        guard period == "forever" || SettingText.duration(period) != nil else {
+            throw ValidationError("--for must be a duration such as 24h or 30m, or forever")
         }
-        let query = "user=\(AdminClient.escaped(user))&for=\(SettingText.duration(period))" + (undo ? "&undo=1" : "")
+        // A node of version 0.6.0 refuses "forever". Without a period, it would keep the revocation for 30 days only.
+        let query = "user=\(AdminClient.escaped(user))&" + (undo ? "undo=1" : "for=\(AdminClient.escaped(period))")
         let answer = try await AnyNode.post("/revoke?" + query, configurationOptions)
         let report = try RevocationReport(json: answer)
         let unreached = report.unreached?.joined(separator: ", ")

@@ -60,13 +60,14 @@ import Tokens
         }
     }
 
-    @Test func `a revocation needs a user, and lasts from a second to ten years`() async {
+    @Test func `a revocation needs a user, and stays unless it is given a period of up to ten years`() async {
         let cases = [
-            ("revoke user=", "invalid(whose"), ("revoke user=a", "done(2592000000)"),
+            ("revoke user=", "invalid(whose"), ("revoke user=a", "done(6307200000000)"),
             ("revoke user=a undo=", "done(0)"), ("revoke user=a for=1s", "(1000)"), ("revoke user=a for=0s", "invalid"),
-            ("revoke user=a undo=true", "done(0)"), ("revoke user=a undo=False", "done(2592000000)"),
-            ("revoke user=a undo=None", "done(2592000000)"), ("revoke user=a undo=undefined", "done(2592000000)"),
-            ("revoke user=a undo=1", "done(0)"), ("revoke user=a undo=0", "done(2592000000)"),
+            ("revoke user=a undo=true", "done(0)"), ("revoke user=a undo=False", "done(6307200000000)"),
+            ("revoke user=a undo=None", "done(6307200000000)"), ("revoke user=a undo=undefined", "done(6307200000000)"),
+            ("revoke user=a undo=1", "done(0)"), ("revoke user=a undo=0", "done(6307200000000)"),
+            ("revoke user=a for=forever", "done(6307200000000)"), ("revoke user=a for=", "invalid(for how long"),
             ("revoke user=a for=3660d", "done("), ("revoke user=a for=3661d", "invalid(for how long"),
         ]
         await expect(cases) { await RevocationRequest.run($1) { .done("\($0.period?.milliseconds ?? 0)") } }
@@ -105,6 +106,30 @@ import Tokens
                 let outcome = await control.run("weight", ["node": "n1", "weight": weight])
                 #expect(outcome != .invalid("weight must be 1 to 100"))
             }
+        }
+    }
+
+    @Test func `only an undo shortens a revocation`() async throws {
+        let scene = try NodeScene()
+        let setup = try scene.setup("cluster = { mode = 'standalone', partitions = 1 }")
+        try await scene.serve(setup, awaitsCluster: true) { report in
+            let (node, records) = (report.node, report.node.records)
+            let control = NodeControl(members: node.members, records: records, inboxes: node.inboxes, report: report)
+            let ann = Array("ann".utf8)
+            func days(after commands: String...) async -> UInt64? {
+                await expect(commands.map { ("revoke user=ann \($0)", "done(") }) { await control.run($0, $1) }
+                let record: RevocationRecord? = records.revocations.withLock { $0.table[ann] }
+                return record.map { ($0.until - $0.since + 43_200_000) / 86_400_000 }
+            }
+            #expect(await days(after: "for=90d", "for=1d") == 90)
+            #expect(await days(after: "", "for=1d") == 73_000)
+            let now = WallClock.now()
+            let fromRedis = (user: ann, record: RevocationRecord(since: now + 1000, until: now + 2000))
+            await withCheckedContinuation { (continuation: CheckedContinuation<Void, Never>) in
+                records.adopt(revocations: [fromRedis]) { _ in continuation.resume() }
+            }
+            #expect(await days() == 73_000, "nor does a takeover")
+            #expect(await days(after: "undo=1", "for=1d") == 1)
         }
     }
 
