@@ -237,7 +237,10 @@ import Testing
         #expect(log.times.isEmpty)
     }
 
-    @Test("a later revocation keeps the longer period, even if its node had not heard of that", arguments: [true, false])
+    @Test(
+        "a later revocation keeps the longer period, even if its node had not heard of that",
+        arguments: [true, false]
+    )
     func longestRevocation(hasHeard: Bool) throws {
         let redis = ModelRedis("h")
         let ann = Array("ann".utf8)
