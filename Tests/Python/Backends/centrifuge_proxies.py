@@ -41,7 +41,9 @@ namespace = [
     {{ prefix = "$team", presence = true }},
 ]
 [auth]
+default_access = "allow"
 api_key = "key"
+hook_key = "for hooks"
 token_secret = "{SECRET}"
 origins = ["https://shop.test"]
 connect_url = "HOOK/connect"
@@ -75,7 +77,7 @@ async def backend(request):
 
 async def answer(user, expected_hook, reply):
     hook, body, headers, response = await calls[user].get()
-    assert (hook, body["user"], headers["X-API-Key"]) == (expected_hook, user, "key"), (hook, body)
+    assert (hook, body["user"], headers["X-API-Key"]) == (expected_hook, user, "for hooks"), (hook, body)
     response.set_result(reply() if callable(reply) else reply)
     return body
 

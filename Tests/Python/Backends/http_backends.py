@@ -114,6 +114,7 @@ def node(hook="", webhooks=(), settings="", environment=None):
         http_client.rpc_timeout = "60s"
         {settings}
         [auth]
+        default_access = "allow"
         api_key = "key"
         connect_url = "{hook}"
         origins = ["https://shop.test"]

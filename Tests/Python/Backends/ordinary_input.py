@@ -202,7 +202,7 @@ def pycent(node):
 
 
 def calls(node):
-    node.serve(NAMESPACES, auth_api_key=API_KEY, auth_token_secret=SECRET)
+    node.serve(NAMESPACES, auth_api_key=API_KEY, auth_token_secret=SECRET, auth_default_access="allow")
     libraries = [gocent, javacent, aspnetcore, phpcent, rubycent, cent_js, pycent]
     for test in [times, bad_commands, keyed_rooms, registry, *libraries]:
         test(node)

@@ -503,8 +503,8 @@ def test_init_uses_every_option_and_renews_only_certificates():
     assert chosen == ["ours", ["https://a.example"], ["192.0.2.9"], ["/c/server.key"]]
     assert file["node"][1]["data_dir"] == "/d/n2" and "VENCEJO_NODE=n2\n" in old["n2/commands.env"]
     secrets = {line.split("=", 1)[1] for line in old["n1/secrets.env"].splitlines()}
-    assert sorted(map(len, secrets)) == [44] + [64] * 6 and old["n1/secrets.env"] == old["n2/secrets.env"]
-    assert file["gateway"]["protect_streams"] and file["namespace"] == [{"prefix": "", "class": "guaranteed"}]
+    assert sorted(map(len, secrets)) == [44] + [64] * 7 and old["n1/secrets.env"] == old["n2/secrets.env"]
+    assert file["namespace"] == [{"prefix": "", "class": "guaranteed"}]
     assert not any("PRIVATE" in old[f"n1/{name}-ca.crt"] or f"n1/{name}-ca.key" in old for name in ("mesh", "server"))
     server = ssl.PEM_cert_to_DER_cert(old["n2/server.crt"])
     not_a_ca, client_auth = bytes.fromhex("551d130101ff04023000"), bytes.fromhex("2b06010505070302")

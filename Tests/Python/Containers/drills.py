@@ -65,7 +65,7 @@ async def image(engine):
 async def start_with_traffic(engine, file):
     stack = await Stack().prepare(engine, file)
     await stack.up()
-    traffic = Traffic(Client("http://127.0.0.1:8000", await stack.token()), "news", stack.secrets["API_KEY"])
+    traffic = Traffic(Client("http://127.0.0.1:8000", stack.token()), "news", stack.secrets["API_KEY"])
     await traffic.verify()
     return stack, traffic
 
@@ -173,7 +173,7 @@ async def balancers(engine):
     stack = await Stack().prepare(engine, "compose.yaml", {"volumes": [volume], "environment": environment})
     await stack.up("instance1", "instance2", "instance3")
     await run("ip", "address", "add", "198.18.0.1/16", "dev", "lo")
-    token, flows = await stack.token(), []
+    token, flows = stack.token(), []
     for name, arguments in balancer_variants(engine.folder):
         balancer = await Container.start(name, f"--network={stack.name}_default", f"--volume={volume}", *arguments)
         url = f"https://{await balancer.address()}"

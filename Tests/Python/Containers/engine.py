@@ -11,6 +11,7 @@ from pathlib import Path
 
 from harness.checkout import DEPLOY
 from harness.processes import spawn
+from harness.tokens import reader_token
 from harness.waiting import until_async
 
 until = partial(until_async, seconds=120, pause=0.5)
@@ -146,5 +147,5 @@ class Stack:
         for node in self.nodes:
             await until(node.is_healthy, f"{node.name} is healthy")
 
-    async def token(self):
-        return (await self.nodes[0].execute("vencejo", "token", "--user", "ana")).stdout
+    def token(self):
+        return reader_token("ana", self.secrets["TOKEN_SECRET"])

@@ -49,7 +49,7 @@ def files_with(starter, text):
 def former_room(starter):
     """A dead letter is found in a former dead_letter_room behind other messages, and no restore brings it back."""
     jobs = '[[namespace]]\nprefix = "jobs"\nanonymous_subscribe = true\nack_timeout = "100ms"\nmax_attempts = 1\n'
-    serve(starter, jobs + 'dead_letter_room = "lost"')
+    serve(starter, jobs + 'shared_cursor_roles = ["anonymous"]\ndead_letter_room = "lost"')
     for number in range(20):
         api(starter, "publish", channel="lost", data=number)
     worker = starter.websocket()

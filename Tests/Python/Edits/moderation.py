@@ -89,7 +89,8 @@ def level_5(starter):
 
 def user_search(starter):
     """Erasing a user reads the log about once, and finds what only a backend's edit is left of."""
-    serve(starter, EDITABLE + "retention = { count = 2 }", auth_token_secret=SECRET, cluster_partitions=1)
+    chat = EDITABLE + 'publish_roles = ["*"]\nretention = { count = 2 }'
+    serve(starter, chat, auth_token_secret=SECRET, cluster_partitions=1)
     token = jwt.encode({"sub": "ann"}, SECRET)
     ann = starter.websocket(f"/ws?token={token}")
     rooms = ["chat"] + [f"room{number}" for number in range(0, 2000, 20)]

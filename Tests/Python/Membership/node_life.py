@@ -24,7 +24,7 @@ from harness.waiting import until as wait
 
 until = partial(wait, seconds=PATIENCE, ignoring=[OSError, HTTPException, redis.ConnectionError])
 
-TOKENS = {"auth.token_secret": SECRET}
+TOKENS = {"auth.token_secret": SECRET, "auth.default_access": "allow"}
 JOBS = [f"job {number}" for number in range(5)]
 # How a node answers a client. Any other answer is a text that describes it.
 ADMITTED, DENIED, LATER, ABSENT = "admitted", "denied", "told to come back later", "not connected"

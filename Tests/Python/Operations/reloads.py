@@ -269,7 +269,7 @@ def stream_keys(starter):
     """The idempotency keys of a publish hook count for every kind of write to /streams."""
     backend(starter, lambda request: {"idempotency_key": request["data"]})
     hooked = namespace("s", "anonymous_publish = true", f'publish_url = "{BACKEND}/publish"')
-    serve(starter, hooked, "[auth]\nconnect_headers = []")
+    serve(starter, hooked, "[auth]\nconnect_headers = []", gateway_protect_streams="false")
     writes = [
         ("PUT", "aba", {}),
         ("POST", "bc", {"Stream-Seq": "1"}),

@@ -109,8 +109,8 @@ class Release:
         assert first.run("vencejo", "status").returncode == 0
         assert "exists already" in first.run("vencejo", "bootstrap", "--nodes", "1").stdout
         secrets = {key: value.decode() for key, value in secret("vencejo").items()}
-        token = first.run("vencejo", "token", "--user", "ann").stdout.strip()
-        self.traffic = Traffic(lambda: [pod.ipv4 for pod in self.kubelet.ready()], secrets, token, tls=True)
+        assert first.run("vencejo", "token", "--user", "ann").returncode == 0
+        self.traffic = Traffic(lambda: [pod.ipv4 for pod in self.kubelet.ready()], secrets, tls=True)
 
     def scale(self):
         step("3 → 5 → 3 with Helm")

@@ -61,7 +61,7 @@ def drill():
     assert thresholds["soft_limit"] < thresholds["hard_limit"] < int(FLY["env"]["VENCEJO_LIMITS_MAX_CONNECTIONS"])
     until(lambda: machines["b"].run("vencejo", "status").returncode == 0, "all replicas")
     assert "open files" not in console("status --advice"), "a node would be full before its limit"
-    traffic = Traffic(routable, SECRETS, console("token --user ann").strip())
+    traffic = Traffic(routable, SECRETS)
     step("a fourth joins, becomes a spare, and joins again")
     for _ in range(2):
         start("d", "d")

@@ -11,14 +11,17 @@ from sandbox import background, request, step, until
 from websockets.exceptions import WebSocketException
 from websockets.sync.client import connect
 
+from harness.tokens import reader_token
+
 ROOMS = [f"room{number}" for number in range(16)]
 
 
 class Traffic:
     """Publishes 0, 1, 2, … to the rooms in turn and sets a key for each, while a subscriber follows all rooms."""
 
-    def __init__(self, addresses, secrets, token, tls=False):
-        self.addresses, self.secrets, self.token, self.tls = addresses, secrets, token, tls
+    def __init__(self, addresses, secrets, tls=False):
+        self.addresses, self.secrets, self.tls = addresses, secrets, tls
+        self.token = reader_token("ann", secrets["VENCEJO_AUTH_TOKEN_SECRET"])
         self.count = self.longest = 0
         self.is_writing = self.is_reading = True
         self.received = {room: [] for room in ROOMS}

@@ -91,7 +91,7 @@ def in_any_mode(node):
 
 def protocol(starter):
     short = '[[namespace]]\nprefix = "short"\nclass = "guaranteed"\nanonymous_subscribe = true\nretention.count = 2'
-    starter.serve(short, auth_api_key=API_KEY)
+    starter.serve(short, auth_api_key=API_KEY, gateway_protect_streams="false")
     node = Node(starter)
     in_any_mode(node)
     assert [HTTP.get(node.base + path).status_code for path in ("/", "/demo.json")] == [404, 404], "serve has no demo"
@@ -174,10 +174,11 @@ def access(starter):
     )
     starter.serve(
         f'[[namespace]]\nprefix = "hooked"\nclass = "guaranteed"\nanonymous_subscribe = true\n{hooks}',
-        '[[namespace]]\nprefix = "staff"\nclass = "guaranteed"',
+        '[[namespace]]\nprefix = "staff"\nclass = "guaranteed"\nsubscribe_roles = ["*"]\npublish_roles = ["*"]',
         '[auth]\norigins = ["https://shop.test"]',
         auth_api_key=API_KEY,
         auth_token_secret=SECRET,
+        gateway_protect_streams="false",
         gateway_strict_streams="true",
         limits_connections_per_address=1,
     )
@@ -223,7 +224,8 @@ def access(starter):
 
 def like_other_clients(starter):
     starter.serve(
-        '[[namespace]]\nprefix = "hall"\npresence = true\npublish_rate = 1\npublish_burst = 3',
+        '[[namespace]]\nprefix = "hall"\npresence = true\npublish_rate = 1\npublish_burst = 3\n'
+        'subscribe_roles = ["*"]\npublish_roles = ["*"]',
         auth_api_key=API_KEY,
         auth_token_secret=SECRET,
         limits_close_timeout="100ms",
@@ -244,7 +246,7 @@ def like_other_clients(starter):
     events.result(60)
     until(lambda: not members())
 
-    node.expect(201, "PUT", "large", "x" * 60_000 + "end", TEXT)
+    node.expect(201, "PUT", "large", "x" * 60_000 + "end", TEXT | KEY)
     with socket.socket() as slow:
         slow.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
         slow.connect((starter.host, 8000))

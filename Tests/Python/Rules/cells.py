@@ -28,9 +28,9 @@ ADMIN, BACKEND, BACKPLANE = 9000, 7000, 6500
 ORIGIN = "https://app.example.org"
 HOOK = f"http://localhost:{BACKEND}/"
 AGREE = {"result": {}}
-# The recommended access rules, and timeouts that a busy machine does not reach.
+# The default access rules, and timeouts that a busy machine does not reach.
 SETTINGS = {
-    "auth_token_secret": SECRET, "auth_api_key": API_KEY, "auth_default_access": "deny", "auth_origins": ORIGIN,
+    "auth_token_secret": SECRET, "auth_api_key": API_KEY, "auth_origins": ORIGIN,
     "auth_api_error_mode": "transport", "auth_connect_headers": "Cookie,Authorization",
     "gateway_rpc_url": HOOK + "rpc", "gateway_rpc_headers": "true", "gateway_broadcast_room": "",
     "http_client_auth_timeout": "2m", "http_client_rpc_timeout": "2m", "http_client_connect_timeout": "2m",

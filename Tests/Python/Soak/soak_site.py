@@ -24,6 +24,7 @@ PASSWORD = "an-admin-password-of-the-tests-only"
 HOOK = f"http://localhost:{BACKEND}/"
 SETTINGS = {
     "cluster.partitions": 4, "cluster.threads": 2, "cluster.busy_polling": False,
+    "auth.default_access": "allow", "auth.hook_key": "the key of the hooks",
     "auth.token_secret": SECRET, "auth.api_key": API_KEY, "auth.webhook_secret": "whsec_" + "c29ha3Mh" * 4,
     "auth.connect_url": HOOK + "connect", "auth.origins": ["https://app.example.org"], "gateway.rpc_url": HOOK + "rpc",
     "admin.host": "localhost", "admin.password": PASSWORD, "admin.audit_size": "64KiB", "admin.audit_files": 2,

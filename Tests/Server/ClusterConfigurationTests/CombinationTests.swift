@@ -196,6 +196,7 @@ import Testing
             auth.hook_key
             api_key = [{ name = 'a', key = 's ', prefixes = ['a*'] }] => api_key[0].key API
             api_key = [{ name = 'a', key = 's' }]; gateway.rpc_url = 'http://b' => hooks
+            auth.api_key = 's'; gateway.rpc_url = 'http://b' => hooks
             api_key = [{ name = 'a', key = 's' }]; gateway.rpc_url = 'http://b'; auth.hook_key = 'h' =>
             webhook = [{ name = 'w', url = 'http://b', room = '$lifecycle', secret = <16> }] => webhook
             cluster.backplane = 'redis'; redis = { topology = 'cluster', wait_replicas = 1 } => redis.servers
@@ -237,6 +238,7 @@ import Testing
             resp.password
             auth = { default_access = 'deny', token_audience = 'a', token_issuer = 'i', origins = ['*'] } => \
             auth.default_access auth.origins auth.token_audience auth.token_issuer
+            auth.default_access = 'allow' => auth.default_access.allow
             log.sync = 'never'; keys.sync = 'never'; limits.max_size = 999; limits.max_queue = 1 => keys.sync \
             limits.max_size log.sync
             [[namespace]]; prefix = ''; subscribe_roles = ['r']; publish_roles = ['r']; anonymous_publish = true => \

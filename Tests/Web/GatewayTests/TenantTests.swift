@@ -136,9 +136,9 @@ struct TenantTests {
         await node.stop()
     }
 
-    @Test("with access denied by default, no client chooses its name, even where senders are not stored")
-    func attributionWithoutSenders() async throws {
-        let node = try await start(denies: true)
+    @Test("with tokens, no client chooses its name, even where senders are not stored", arguments: [false, true])
+    func attributionWithoutSenders(denies: Bool) async throws {
+        let node = try await start(denies: denies)
         let plain = try RawClient(port: node.port)
         #expect(plain.upgrade("/ws?room=open:1") == 101 && plain.text()?.contains("joined") == true)
         #expect(may(try connect(node, "ann"), "publish", "open:1", #","data":{"type":"message","user":"boss"}"#))

@@ -236,17 +236,18 @@ struct TokenTests {
         await node.stop()
     }
 
-    @Test("a client that refreshes its token leaves the rooms that the new one does not allow")
+    @Test("a client that refreshes its token leaves the rooms that the new one does not allow, or no longer names")
     func refresh() async throws {
         let node = try await start()
         let (ann, _) = try connect(node, token: "ann")
         _ = subscribe(ann, "edited:1", id: 2)
         _ = subscribe(ann, "dm#ann", id: 3)
         ann.say(#"{"id":4,"refresh":{"token":"ann2"}}"#)
-        let replies = (0..<3).map { _ in ann.text() ?? "" }
+        let replies = (0..<4).map { _ in ann.text() ?? "" }
         #expect(replies[0].contains(#"{"push":{"channel":"$board","unsubscribe":{"code":2000,"#), "\(replies)")
         #expect(replies[1].contains(#"{"push":{"channel":"edited:1","unsubscribe":{"code":2000,"#), "\(replies)")
         #expect(replies[2].contains(#""id":4,"refresh":{"#), "\(replies)")
+        #expect(replies[3].contains(#"{"push":{"channel":"offers","unsubscribe":{"code":2000,"#), "\(replies)")
         ann.say(#"{"id":5,"refresh":{"token":"bob"}}"#)
         #expect(ann.frame() == .close(3500), "another user's")
         await node.stop()

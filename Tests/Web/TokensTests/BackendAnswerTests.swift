@@ -19,12 +19,33 @@ import Tokens
     func unsupportedMembers() throws {
         let cases: [(Hook, name: String, value: String)] = [
             (.subscribe, "server_tags_filter", #"{"key":"team","cmp":"eq","val":"a"}"#),
+            (.subRefresh, "server_tags_filter", #""team == a""#),
             (.publish, "key_mode", #""if_new""#), (.publish, "skip_history", "true"), (.publish, "version", "1"),
         ]
         for (hook, name, value) in cases {
             let result = try BackendAnswer.read(Array(#"{"result":{"\#(name)":\#(value)}}"#.utf8), at: hook)
             #expect(result.unsupported == [name])
         }
+    }
+
+    @Test("a connect hook's subs hide the client, and admit nobody with a restriction that cannot be obeyed")
+    func restrictedSubscriptions() throws {
+        let hidden = try read(#"{"result":{"subs":{"a":{"override":{"joinLeave":{}}}}}}"#)
+        #expect(hidden.details[RoomName("a")]?.isHidden == true)
+        for options in [#"{"serverTagsFilter":{"key":"team"}}"#, #"{"expire_at":1800000000}"#] {
+            #expect(throws: ConnectRefusal.self) { try read(#"{"result":{"subs":{"a":\#(options)}}}"#) }
+        }
+    }
+
+    @Test func `a refresh replaces the roles and caps only if it has them`() throws {
+        func refresh(_ members: String) throws -> HookResult {
+            try BackendAnswer.read(Array(#"{"result":{\#(members)}}"#.utf8), at: .refresh)
+        }
+        let (kept, replaced) = (try refresh(""), try refresh(#""roles":["a"],"caps":[]"#))
+        #expect(kept.roles == nil && kept.permissions == nil)
+        #expect(replaced.roles == ["a"] && replaced.permissions == [])
+        #expect(try refresh(#""expired":"true""#).isExpired)
+        #expect(try !refresh(#""expired":false"#).isExpired)
     }
 
     @Test func `the client joins the rooms of both subs and channels`() throws {

@@ -319,6 +319,31 @@ import Testing
         #expect(try claims(#"{"channel":"a","allow":["pub"]}"#).details[RoomName("a")]?.mayPublish == true)
     }
 
+    @Test("a claim that restricts the client is obeyed, or the token is refused")
+    func restrictions() throws {
+        let keys = try keys()
+        func claims(_ text: String) throws -> TokenClaims {
+            try keys.verify(Array(token(text).utf8)[...], at: Self.now)
+        }
+        func tokens(_ options: String) -> [String] {
+            [#"{"channel":"a",\#(options)}"#, #"{"subs":{"a":{\#(options)}}}"#]
+        }
+        let filter = #""server_tags_filter":{"key":"team","cmp":"eq","val":"sales"}"#
+        let hiding = [
+            #""override":{"presence":{"value":false}}"#, #""override":{"presence":false}"#,
+            #""override":{"presence":{"value":true},"join_leave":{"value":false}}"#,
+        ]
+        for text in hiding.flatMap(tokens) { #expect(try claims(text).details[RoomName("a")]?.isHidden == true) }
+        let refused =
+            [filter, #""server_tags_filter":[{"key":"a"}]"#, #""override":"hidden""#].flatMap(tokens) + [
+                "{\(filter)}", "{\(hiding[0])}", #"{"subs":{"a":{"expire_at":1800000000}}}"#,
+                #"{"subs":{"a":{\#(filter),\#(filter)}}}"#,
+            ]
+        for text in refused { #expect(throws: TokenRefusal.self, "\(text)") { try claims(text) } }
+        let unset = ["null", "{}", "[]", #""""#].map { #""server_tags_filter":\#($0),"override":\#($0)"# }
+        for text in unset.flatMap(tokens) { #expect(try claims(text).details.isEmpty) }
+    }
+
     @Test("unsupported claims that only add permissions are reported, and do not invalidate the token")
     func ignoredClaims() throws {
         let keys = try keys()

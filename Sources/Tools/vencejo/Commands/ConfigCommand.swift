@@ -61,6 +61,9 @@ struct ConfigCommand: AsyncParsableCommand {
             {
                 Output.line("note: only if you are upgrading, \(changed)")
             }
+            for finding in ProductionReport(configuration).closedNamespaces {
+                Output.line("closed: \(finding.key): \(finding.advice)")
+            }
             if print { for line in configuration.lines { Output.line(line) } }
             if production { try listOpenings(configuration) }
         }

@@ -89,7 +89,7 @@ def revocation_while_body_arrives(cell):
     assert not cell.stored()
 
 
-@rule("own_log", only=DurableStream, covers="backendOnly", nodes={"gateway_protect_streams": "true"})
+@rule("own_log", only=DurableStream, covers="backendOnly")
 def protected_streams_are_left_to_backends(cell):
     client = cell.publish()
     for method, header in (("POST", {"Stream-Closed": "true"}), ("POST", {"Stream-Seq": "z"}), ("DELETE", {})):
@@ -135,7 +135,7 @@ def audit_records_what_acl_denies(cell):
     assert any(line["via"] == "redis" and line["refused"] for line in cell.audited("denials")), "no denial is recorded"
 
 
-@rule("own_log", only=DurableStream, namespace=AUDITED, nodes={"gateway_protect_streams": "true"})
+@rule("own_log", only=DurableStream, namespace=AUDITED)
 def audit_records_true_outcome_of_stream_writes(cell):
     client = cell.publish()
     for method, body, headers, code, operation in (
@@ -182,25 +182,14 @@ def only_pushers_java_sdk_gets_plain_errors(cell):
         assert [json.loads(client.link.recv(30))["event"] for _ in expected] == expected
 
 
-def refresh_with_other_rooms(cell):
-    """Returns whether the client is still in the room that its new token omits."""
+@rule(only=Centrifugo)
+def refreshed_token_replaces_rooms(cell):
     added = cell.room_named("added")
     client = cell.connect(cell.user(channels=[cell.room]))
     client.call("refresh", token=cell.user(channels=[added]).token)
     client.take(lambda frame: "subscribe" in frame.get("push", {}) or "unsubscribe" in frame.get("push", {}))
-    has_left, client.end = bool(client.end), None
-    if has_left:
-        client.take(lambda frame: "subscribe" in frame.get("push", {}))
+    assert client.end, "stays in the room that its new token omits"
+    client.end = None
+    client.take(lambda frame: "subscribe" in frame.get("push", {}))
     cell.site.api("publish", channel=added, data="welcome")
     client.receive("welcome")
-    return not has_left and cell.hears(client)
-
-
-@rule(only=Centrifugo)
-def refreshed_token_adds_rooms(cell):
-    assert refresh_with_other_rooms(cell)
-
-
-@rule(only=Centrifugo, nodes={"auth_refresh_leaves_channels": "true"})
-def refreshed_token_removes_rooms_with_setting(cell):
-    assert not refresh_with_other_rooms(cell)

@@ -10,6 +10,13 @@ def wrong_credentials_are_refused(cell):
         cell.enter(cell.user(secret="not the secret that the nodes have"))
 
 
+@rule("token")
+def tokens_with_unsupported_restrictions_are_refused(cell):
+    options = {"server_tags_filter": {"key": "team", "cmp": "eq", "val": "sales"}}
+    with cell.refused():
+        cell.enter(cell.user(subs={cell.room: options}))
+
+
 @rule("http", covers="origin")
 def foreign_pages_are_refused(cell):
     cell.enter(cell.user(headers={"Origin": "https://app.example.org"}))

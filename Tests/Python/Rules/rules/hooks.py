@@ -20,6 +20,8 @@ from rules import (
     rule,
 )
 
+from harness.nodes import API_KEY
+
 
 # The connect hook
 
@@ -77,6 +79,13 @@ def subscribe_hook_decides(cell):
     assert cell.hears(cell.subscribe())
     asked = [(call["user"], call["channel"], call["transport"]) for call in hook.calls]
     assert asked == 2 * [(cell.user().name, cell.room, cell.way.transport)], asked
+
+
+@rule("subscribe_hook", **SUBSCRIBE_HOOK)
+def hooks_do_not_get_api_key(cell):
+    hook = cell.hook("subscribe", AGREE)
+    cell.subscribe()
+    assert hook.calls and API_KEY not in str([dict(call["headers"]) for call in hook.calls])
 
 
 @rule("subscribe_hook", **SUBSCRIBE_HOOK)

@@ -37,6 +37,7 @@ struct ContractDeployment {
                 [auth]
                 token_secret = "a secret for the tokens of the tests only"
                 api_key = "backend"
+                default_access = "allow"
                 [[namespace]]
                 prefix = "few"
                 retention = { count = 3 }

@@ -15,7 +15,15 @@ extension RealProcesses {
             var options = ProcessCluster.Options()
             options.clusterKeys = "threads = 2"
             options.environment = ["VENCEJO_AUTH_TOKEN_SECRET": secret, "VENCEJO_AUTH_API_KEY": "backend"]
-            options.sections = "[[namespace]]\nprefix = \"hall:\"\npresence = true\njoin_leave = true\n"
+            options.sections = """
+                [[namespace]]
+                prefix = "hall:"
+                presence = true
+                join_leave = true
+                subscribe_roles = ["*"]
+                publish_roles = ["*"]
+
+                """
             try await ProcessCluster.run(options) { cluster in
                 try await cluster.startAndAwaitReady()
                 try await cluster.awaitPreferredOwners()

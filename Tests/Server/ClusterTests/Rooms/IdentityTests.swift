@@ -26,6 +26,7 @@ extension RealProcesses {
             options.environment = [
                 "VENCEJO_AUTH_TOKEN_SECRET": Self.secret, "VENCEJO_AUTH_API_KEY": "backend",
                 "VENCEJO_LIMITS_CURSORS_PER_USER": "1", "VENCEJO_LIMITS_ROOMS_PER_USER": "3",
+                "VENCEJO_AUTH_DEFAULT_ACCESS": "allow",
             ]
             try await ProcessCluster.run(options) { cluster in
                 try await cluster.startAndAwaitReady()

@@ -18,6 +18,7 @@ extension RealProcesses {
             options.clusterKeys = "threads = 2"
             options.environment = [
                 "VENCEJO_AUTH_TOKEN_SECRET": TableTests.secret, "VENCEJO_AUTH_API_KEY": "backend",
+                "VENCEJO_AUTH_DEFAULT_ACCESS": "allow",
                 "VENCEJO_AUTH_WEBHOOK_SECRET": "whsec_" + Data(TableTests.secret.utf8).base64EncodedString(),
             ]
             try await ProcessCluster.run(options) { cluster in

@@ -21,9 +21,9 @@ import Testing
         keyed = true
         """
 
-    private func load(_ text: String, denies: Bool = false) throws -> ClusterConfiguration {
+    private func load(_ text: String, access: String? = nil) throws -> ClusterConfiguration {
         var environment = ["VENCEJO_AUTH_ORIGINS": "https://example.org"]
-        let text = denies ? "auth.default_access = 'deny'\n" + text : text
+        let text = access.map { "auth.default_access = '\($0)'\n" + text } ?? text
         for name in ["CLUSTER_SECRET", "AUTH_TOKEN_SECRET", "AUTH_API_KEY", "RESP_PASSWORD", "ADMIN_PASSWORD"] {
             environment["VENCEJO_" + name] = "0123456789abcdef" + name
         }
@@ -31,9 +31,9 @@ import Testing
         return try ClusterConfiguration.load(text: node + text, path: "c", environment: environment)
     }
 
-    @Test("the check names every room that any token can use, and none is left if access is denied by default")
+    @Test("the check names every room that any token can use, and none is left by default")
     func openRooms() throws {
-        let openings = ProductionReport(try load(Self.tenants)).openings
+        let openings = ProductionReport(try load(Self.tenants, access: "allow")).openings
         let keys = ["acme:board", ""].flatMap { prefix in
             ["subscribe", "publish"].map { #"namespace[prefix "\#(prefix)"].\#($0)_roles"# }
         }
@@ -41,7 +41,62 @@ import Testing
         let rooms = ["ws_broadcast", "stock", "failed", "__keyevent@", "$lifecycle"]
         #expect(rooms.map { openings[2].advice.contains($0) } == [true, true, true, true, false])
         #expect(rooms.map { openings[3].advice.contains($0) } == [true, false, true, true, false])
-        #expect(ProductionReport(try load(Self.tenants, denies: true)).openings == [])
+        #expect(ProductionReport(try load(Self.tenants)).openings == [])
+    }
+
+    @Test("a namespace below a guarded one is closed, and both the check and explain say so")
+    func closedNamespaces() async throws {
+        let text = """
+            namespace = [
+                { prefix = '', anonymous_subscribe = true, anonymous_publish = true },
+                { prefix = 'staff:', subscribe_roles = ['staff'], publish_roles = ['staff'] },
+                { prefix = 'staff:hr:', retention = { time = '30d' } },
+                { prefix = 'news:', subscribe_roles = ['*'] },
+                { prefix = 'hooked:', subscribe_url = 'https://127.0.0.1:1', publish_url = 'https://127.0.0.1:1' },
+            ]
+            """
+        let findings = ProductionReport(try load(text)).closedNamespaces
+        let closed = Dictionary(uniqueKeysWithValues: findings.map { ($0.key, $0.advice) })
+        #expect(closed.count == 2)
+        #expect(closed[#"namespace[prefix "staff:hr:"]"#]?.contains("may subscribe or publish only") == true)
+        #expect(closed[#"namespace[prefix "news:"]"#]?.contains("may publish only") == true)
+        #expect(ProductionReport(try load(text, access: "allow")).closedNamespaces == [])
+        for roles in [[], ["staff"]] {
+            let user = AccessExplanation.Client.user("ann", roles: roles)
+            let answer = try await AccessExplanation.explain(.subscribe, in: "staff:hr:pay", by: user, load(text))
+            #expect(!answer.isAllowed && answer.rule == "auth.default_access" && answer.reason.contains("closed"))
+        }
+    }
+
+    @Test(
+        "each means of authentication closes rooms and shared cursors, but not the user's personal room",
+        arguments: [
+            "token_secret = '0123456789abcdef0123456789abcdef'", "token_keys = 'https://127.0.0.1:1/keys'",
+            "connect_url = 'https://127.0.0.1:1/'", "user_header = 'X-User'",
+        ]
+    )
+    func closedByDefault(setting: String) async throws {
+        let text = """
+            node = [{ id = 'a', data_dir = 'd' }]
+            auth = { \(setting), origins = ['https://example.org'] }
+            namespace = [{ prefix = 'jobs', subscribe_roles = ['*'] }]
+            """
+        let configuration = try ClusterConfiguration.load(text: text, path: "c", environment: [:])
+        let cases: [(AccessExplanation.Request, String, Bool)] = [
+            (.subscribe, "celery", false), (.publish, "celery", false), (.subscribe, "ws_broadcast", false),
+            (.history, "__keyspace@0__:a", false), (.subscribe, "#ann", true), (.subscribe, "jobs", true),
+            (.shareCursor, "jobs", false),
+        ]
+        for (request, room, isAllowed) in cases {
+            let answer = try await AccessExplanation.explain(
+                request,
+                in: room,
+                by: .user("ann", roles: []),
+                configuration
+            )
+            #expect(answer.isAllowed == isAllowed, "\(request) \(room)")
+        }
+        #expect(!configuration.auth.deniesByDefault, "TLS and the Redis user default stay as they are")
     }
 
     @Test("rooms that are opened explicitly are named, too, by the setting that opens them")
@@ -51,7 +106,7 @@ import Testing
             ("subscribe_roles = ['*']", ["subscribe_roles"]), ("anonymous_publish = true, publish_roles = ['a']", []),
             ("subscribe_url = 'https://127.0.0.1:1', publish_url = 'https://127.0.0.1:1'", []),
         ] {
-            let report = ProductionReport(try load("namespace = [{ prefix = 'dm#', \(settings) }]", denies: true))
+            let report = ProductionReport(try load("namespace = [{ prefix = 'dm#', \(settings) }]"))
             #expect(report.openings.map(\.key) == expected.map { ##"namespace[prefix "dm#"].\##($0)"## })
         }
     }
@@ -62,8 +117,8 @@ import Testing
             "auth.default_access", #"namespace[prefix ""].shared_cursor_roles"#, "limits.cursors_per_user",
             "limits.rooms_per_user",
         ]
-        #expect(ProductionReport(try load("")).recommendations.map(\.key) == keys)
-        let redis = try load("cluster.backplane = 'redis'\nadmin.room_metrics = 1", denies: true)
+        #expect(ProductionReport(try load("", access: "allow")).recommendations.map(\.key) == keys)
+        let redis = try load("cluster.backplane = 'redis'\nadmin.room_metrics = 1", access: "deny")
         #expect(ProductionReport(redis).recommendations.map(\.key) == ["admin.room_metrics"])
     }
 
@@ -84,7 +139,7 @@ import Testing
 
     @Test("explain names the rule that decides")
     func rules() async throws {
-        let configuration = try load(Self.tenants)
+        let configuration = try load(Self.tenants, access: "allow")
         let ann = AccessExplanation.Client.user("ann", roles: ["acme"])
         let cases: [(AccessExplanation.Client, AccessExplanation.Request, String, Bool, String)] = [
             (ann, .publish, "acme:1", true, "publish_roles"), (ann, .history, "stock", true, "auth.default_access"),
@@ -109,7 +164,7 @@ import Testing
                     { prefix = 'globex:', subscribe_roles = ['globex'] },
                 ]
                 """
-            return ProductionReport(try load(text, denies: true)).openings.map(\.key)
+            return ProductionReport(try load(text)).openings.map(\.key)
         }
         #expect(try findings(room: "globex:failed") == [#"namespace[prefix "acme:"].dead_letter_room"#])
         for room in ["acme:failed", "acme:ops:failed", "failed:acme", "closed"] {

@@ -154,7 +154,7 @@ import Tokens
         let setup = try scene.setup()
         let keys = NodeAPIKeys(setup, [])
         let without = try load("")
-        for file in [without, try load("auth.api_key = 'k'")] { _ = try setup.live.apply(file) }
+        for file in [without, try load("auth = { api_key = 'k', hook_key = 'k' }")] { _ = try setup.live.apply(file) }
         #expect(throws: (any Error).self) { try setup.live.apply(without) }
         #expect(keys.hookKey == "k")
     }

@@ -36,7 +36,7 @@ import Tokens
         ] {
             let failure = await NodeScene.failure { _ = try setup.live.apply(scene.configuration(text)) }
             #expect(failure.contains(reason))
-            #expect(keys.hookKey == "api-\(secret)")
+            #expect(keys.hookKey.isEmpty, "hooks never get the API key unless it is also the hook key")
         }
         _ = try setup.live.apply(scene.configuration(tokens + api + "auth.hook_key = 'hook-\(secret)'"))
         let signed = try [secret, "new-\(secret)"].map { try TokenKeys.sign(Array(#"{"sub":"a"}"#.utf8), secret: $0) }

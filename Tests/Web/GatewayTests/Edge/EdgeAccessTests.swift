@@ -130,6 +130,45 @@ import Testing
         #expect(node.edge.authenticator.timeToLive(until: node.loop.wall + 1) == 1, "0 would mean never")
     }
 
+    @Test("a new token that hides the client or withdraws publishing applies to the rooms that it is in")
+    func restrictingRefreshes() {
+        var (tokens, hidden) = (NamedTokens(), RoomDetails())
+        hidden.isHidden = true
+        for name in ["writer", "reader", "hidden"] { tokens.add(name, user: "ann", rooms: ["$a"]) }
+        for name in ["plan", "hidden-plan"] { tokens.add(name, user: "ann", for: "$plan") }
+        tokens.claims["writer"]?.details[RoomName("$a")] = RoomDetails(mayPublish: true)
+        tokens.claims["hidden"]?.details[RoomName("$a")] = hidden
+        tokens.claims["hidden-plan"]?.details[RoomName("$plan")] = hidden
+        let client = EdgePeer(.quiet { $0.tokens = tokens }, token: "writer")
+        client.ask("'publish':{'channel':'$a','data':1}", "'publish':{")
+        client.ask("'refresh':{'token':'reader'}", "'refresh'")
+        client.ask("'publish':{'channel':'$a','data':1}", ":103,")
+        client.ask("'subscribe':{'channel':'$plan','token':'plan'}", "'epoch'")
+        client.ask("'sub_refresh':{'channel':'$plan','token':'hidden-plan'}", "'unsubscribe':{'code':2500")
+        client.say("{'id':2,'refresh':{'token':'hidden'}}")
+        #expect(client.node.edge.metrics.closedByCode[3010] == 1)
+    }
+
+    @Test("a refresh hook can take roles away, and cannot extend a connection on terms that are not supported")
+    func restrictingRefreshHook() throws {
+        let node = Node.quiet {
+            $0.refreshHook = HookEndpoint(.refresh, "u")
+            $0.namespaces[0].subscribeRoles = ["editor"]
+        }
+        let client = EdgePeer(node, token: "ann")
+        client.ask("'subscribe':{'channel':'a'}", "'epoch'")
+        try node.call(.refresh, #"{"user":"ann","expire_at":1700000003}"#)
+        node.run(seconds: 3)
+        var result = HookResult()
+        (result.end, result.roles) = (node.loop.wall + 2000, [])
+        try node.answerHook(.success(result))
+        client.gets("'channel':'a','unsubscribe':{'code':2000")
+        node.run(seconds: 3)
+        (result.end, result.unsupported) = (node.loop.wall + 2000, ["server_tags_filter"])
+        try node.answerHook(.success(result))
+        #expect(node.edge.metrics.closedByCode[3005] == 1)
+    }
+
     @Test("a late answer of the refresh hook does not undo a backend's extension")
     func lateRefresh() throws {
         let node = Node.quiet { $0.refreshHook = HookEndpoint(.refresh, "u") }

@@ -1,0 +1,16 @@
+"""Signs tokens without PyJWT, for the drills that do not need it otherwise."""
+
+import base64
+import hmac
+import json
+
+
+def reader_token(user: str, secret: str) -> str:
+    """A token whose user may subscribe to every room."""
+
+    def encode(data: bytes) -> bytes:
+        return base64.urlsafe_b64encode(data).rstrip(b"=")
+
+    claims = {"sub": user, "caps": [{"channels": ["*"], "match": "wildcard", "allow": ["sub"]}]}
+    signed = b".".join(encode(json.dumps(part).encode()) for part in ({"alg": "HS256"}, claims))
+    return (signed + b"." + encode(hmac.digest(secret.encode(), signed, "sha256"))).decode()
