@@ -172,4 +172,7 @@ package enum FeatureLevel {
     @inlinable package static var introducedLevels: UInt16 { 6 }
 
     // MARK: Version 0.7.0
+
+    /// A cluster that was restored as a copy contacts no other system until it is activated.
+    @inlinable package static var isolatedCopies: UInt16 { 7 }
 }

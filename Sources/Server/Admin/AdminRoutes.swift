@@ -125,6 +125,7 @@ package struct AdminRoutes: Sendable {
 package enum ControlCommands {
     package static let all = [
         "move", "rebalance", "leave", "stay", "forget", "weight", "revoke", "bootstrap", "promote", "follow", "detach",
+        "activate",
     ]
 }
 

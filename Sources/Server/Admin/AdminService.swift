@@ -21,6 +21,7 @@ import SystemOpenSSL
 /// | `POST /leave?node=n2`, `/stay?node=n2`, `/forget?node=n2` | like `/move` |
 /// | `POST /weight?node=n2&weight=2` | like `/move` |
 /// | `POST /revoke?user=anna` | JSON: what was agreed; 400 with the reason |
+/// | `POST /activate` | like `/move` |
 /// | `POST /room/…?room=news` | JSON: see `RoomCall` |
 /// | `/backup/…` | for `vencejo backup`: see `NodeBackup` |
 /// | `/erasure/…` | for `vencejo erase`: see `ErasureCalls` |

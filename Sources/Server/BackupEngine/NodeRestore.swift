@@ -30,6 +30,8 @@ package final class NodeRestore {
         package var id: UInt64
         /// The identity of the new cluster.
         package var identity: String
+        /// See `ClusterRecords.isIsolated`. A backup of an isolated copy is restored as one.
+        package var isIsolated: Bool
         package var contents: Contents
         /// What the operator must know about a changed number of key partitions.
         package var warnings: [String] = []
@@ -51,6 +53,9 @@ package final class NodeRestore {
 
         package func count(of kind: StateKind) -> Int { kind == .keys ? keys : Int(inventory[kind].count) }
     }
+
+    /// Whether the new cluster is to be an isolated copy.
+    package var isCopy = false
 
     private let target: any RestoreDirectory
     private let chain: StagedChain<PosixDisk>
@@ -128,7 +133,7 @@ package final class NodeRestore {
         var cut = last.cut
         cut.keyPartitions = keyPartitions
         var contents = try contents(of: RestoredLogs(store, cut))
-        let identity = try begin(store, last.cut, counting: &contents)
+        let (identity, isIsolated) = try begin(store, last.cut, counting: &contents)
         try store.close()
         try target.finish()
         return Report(
@@ -140,6 +145,7 @@ package final class NodeRestore {
             recordsTime: last.cut.time,
             id: last.id,
             identity: identity,
+            isIsolated: isIsolated,
             contents: contents,
             warnings: isChanged ? warnings(from: last.cut.keyPartitions) : []
         )
@@ -168,18 +174,19 @@ package final class NodeRestore {
     }
 
     /// Adds the entries with which the new cluster begins, and the files that make the directory a node's. Returns the
-    /// cluster's identity.
+    /// cluster's identity, and whether it is isolated.
     private func begin(_ store: LogStore<PosixDisk>, _ cut: ClusterCut, counting contents: inout Contents) throws
-        -> String
+        -> (identity: String, isIsolated: Bool)
     {
         let node = try target.member(in: store)
         let controlEnd = ends[.control] ?? 0
-        let cluster = try RestoredLogs(store, cut).cluster(
+        var cluster = try RestoredLogs(store, cut).cluster(
             upTo: controlEnd,
             foundedBy: node,
             at: WallClock.now(),
             keyPartitions: keyPartitions == cut.keyPartitions ? nil : keyPartitions
         )
+        if isCopy { try isolate(&cluster) }
         contents.inventory.add(records: cluster.control.records)
         var random = Xoshiro256(seed: try SecureRandom.number())
         var items: [LogItem] = []
@@ -189,7 +196,16 @@ package final class NodeRestore {
             items.append(LogItem(group: item.group, hardState: item.hardState, entries: item.entries))
         }
         try store.append(items)
-        return try target.found(cluster, in: store, after: controlEnd)
+        return (try target.found(cluster, in: store, after: controlEnd), cluster.control.records.isIsolated)
+    }
+
+    private func isolate(_ cluster: inout RestoredCluster) throws {
+        guard cluster.control.records[Takeover.name] == nil else {
+            throw RestoreRefusal("a copy would use the Redis that has this backup's rooms: finish the takeover first")
+        }
+        guard cluster.isolate() else {
+            throw RestoreRefusal("the cluster's records are full: remove a Redis user, and take another backup")
+        }
     }
 
     // MARK: Contents

@@ -104,7 +104,9 @@ package struct BackupOpener {
         package var description: String {
             switch self {
             case .needsKey: "it is encrypted: provide its key with --key-file or VENCEJO_BACKUP_KEY"
-            case .notEncrypted: "it is not encrypted, and --require-encryption refuses it"
+            case .notEncrypted:
+                "it is not encrypted, so anybody could have written it. If you trust it, restore it with "
+                    + "--allow-unencrypted, and without --require-encryption"
             case .laterVersion: "a later version encrypted it: use a newer version"
             case .notAuthentic(let offset): "damaged at byte \(offset), or encrypted with another key"
             case .truncated(let offset): "truncated at byte \(offset)"

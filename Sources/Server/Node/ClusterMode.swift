@@ -66,9 +66,10 @@ extension NodeService {
         }
 
         try await node.regionCarrier?.start(inboxes, partitions)
+        node.regionCarrier?.setDialling(node.mayDialRegion)
         let gossip = configuration.gossips ? try await NodeGossip.start(node, shards) : nil
         if let gossip { parts.add(.gossip) { await gossip.stop() } }
-        let redis: RedisBridge? = try await startPool(setup, on: loops[0], events)
+        let redis: RedisBridge? = setup.isolation.isOn ? nil : try await startPool(setup, on: loops[0], events)
         parts.add(.redis) {
             await redis?.stop()
             await node.takeover.stop()

@@ -9,6 +9,7 @@ import NodeKit
 import NodeLimits
 import NodeMonitoring
 import NodeSettings
+import Synchronization
 
 /// What the shards of a node share.
 struct NodeRuntime: Sendable {
@@ -54,7 +55,7 @@ struct NodeRuntime: Sendable {
             roomPartitions: setup.configuration.cluster.partitions,
             logger: setup.logger
         )
-        records = NodeRecords(storage, inboxes, events, setup.logger)
+        records = NodeRecords(storage, inboxes, events, setup)
         takeover = NodeTakeover(setup, storage, records, inboxes, events)
         agreement = SettingsAgreement(setup, agreed: storage.agreed, storage.writer, events) {
             members.hasCluster ? members.list.featureLevel : nil
@@ -91,6 +92,13 @@ struct NodeRuntime: Sendable {
     var identity: NodeIdentity { storage.identity }
     var writer: LogWriter { storage.writer }
     var logger: Logger { setup.logger }
+
+    /// False in an isolated copy, and while a joining node cannot tell whether it is in one. A new standby does not
+    /// wait, because it gets its records from the other region.
+    var mayDialRegion: Bool {
+        let isUninformed = storage.members == nil && setup.joinsIfEmpty && !records.areKnown.load(ordering: .acquiring)
+        return !setup.isolation.isOn && (!isUninformed || configuration.region.initialRole == .standby)
+    }
 
     /// Carries out what a broker has decided. Called on a shard's loop.
     ///

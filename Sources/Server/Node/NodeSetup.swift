@@ -42,6 +42,7 @@ final class NodeSetup: NodeStart {
     let audit: AuditTrail
     let logger: Logger
     let isBackupViewer: Bool
+    let isolation = Isolation()
     /// Nil unless `vencejo cluster` has started the node.
     let demo: ChatDemo?
     private let isFoundingGranted = Atomic(false)

@@ -15,6 +15,7 @@ package protocol NodeStart: Sendable {
     var mayFoundCluster: Bool { get }
     /// The node only serves a backup for inspection, so it does not publish scheduled messages.
     var isBackupViewer: Bool { get }
+    var isolation: Isolation { get }
     /// When the node began to start, on the monotonic clock.
     var started: Instant { get }
     /// The maximum number of files and sockets that the process may have open.

@@ -6,6 +6,9 @@ import CommandKit
 package struct BackupKeySource {
     package static let variable = "VENCEJO_BACKUP_KEY"
 
+    /// Whether backups that are not encrypted are refused as soon as there is a key.
+    package var keyRequiresEncryption = false
+
     private let keyFile: String?
     private let requireEncryption: Bool
 
@@ -19,7 +22,7 @@ package struct BackupKeySource {
         guard key != nil || !requireEncryption else {
             throw BackupFailure("--require-encryption needs --key-file or $\(BackupKeySource.variable)")
         }
-        return BackupKeys(key: key, isRequired: requireEncryption)
+        return BackupKeys(key: key, isRequired: requireEncryption || key != nil && keyRequiresEncryption)
     }
 
     private func key() throws -> BackupKey? {

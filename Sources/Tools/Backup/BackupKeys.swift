@@ -40,7 +40,7 @@ package struct BackupKeys: Sendable {
         if key != nil, opener.isPlain {
             Output.error(
                 "vencejo: warning: \(source.name) is not encrypted, so the key does not prove who wrote it. "
-                    + "--require-encryption refuses such files"
+                    + "Restoring it takes --allow-unencrypted"
             )
         }
         return backup

@@ -10,13 +10,22 @@ import Glibc
 import Import
 import Primitives
 import Rooms
-import VencejoClient
 
 /// The work of `vencejo restore`: founds a new cluster, copies rooms and keys into a running one, or runs a drill.
 package struct RestoreJob {
     /// Part of the job has failed, and the reason has already been printed.
     package struct Incomplete: Error {}
 
+    /// What a new cluster is for.
+    package enum Purpose: Sendable {
+        /// It takes the place of the cluster that was backed up.
+        case replacement
+        /// It runs beside that cluster, and must not act on the same systems.
+        case copy
+    }
+
+    /// Only needed if the new cluster would contact other systems.
+    package var purpose: Purpose?
     /// The point in time to restore. Nil restores everything.
     package var until: Timestamp?
     package var isJSON = false
@@ -30,8 +39,6 @@ package struct RestoreJob {
     package var keys: String?
     /// Whether existing keys are overwritten.
     package var replaces = false
-    /// The client token to use if no admin port is available.
-    package var token: String?
     package var isDrill = false
     /// Where to unpack the backup. Nil for the temporary directory.
     package var workFolder: String?
@@ -54,12 +61,14 @@ package struct RestoreJob {
     package func foundCluster(_ loaded: ClusterConfiguration, on own: ClusterConfiguration.Node) throws {
         var configuration = loaded
         configuration.nodes = loaded.nodes.map { $0.id == own.id ? own : $0 }
+        try checkPurpose(configuration)
         let began = MonotonicClock.now()
         let owner = DirectoryOwner(of: own.dataDirectory)
         try DirectoryTree.make(own.dataDirectory)
         let restore = try NodeRestore(configuration: configuration, until: until) {
             try host.directory(of: own, configuration)
         }
+        restore.isCopy = purpose == .copy
         do {
             let report = try read(into: restore, configuration)
             let ownership = owner?.handOver()
@@ -68,6 +77,23 @@ package struct RestoreJob {
             restore.abandon()
             throw error
         }
+    }
+
+    private func checkPurpose(_ configuration: ClusterConfiguration) throws {
+        if purpose == .copy, configuration.cluster.highestFeatureLevel < FeatureLevel.isolatedCopies {
+            throw BackupFailure("a copy needs feature level 7: remove cluster.highest_feature_level")
+        }
+        let contacts = configuration.contacts.filter(\.waitsForActivation)
+        guard purpose == nil, !contacts.isEmpty else { return }
+        let lines = ["the new cluster would contact"] + RestoreJob.describe(contacts)
+        throw BackupFailure(
+            lines.joined(separator: "\n  ") + "\nIf it replaces the original cluster, add --as-replacement. If it is "
+                + "a copy, add --as-copy: it then contacts none of these until you run `vencejo activate`."
+        )
+    }
+
+    private static func describe(_ contacts: [ClusterConfiguration.Contact]) -> [String] {
+        contacts.map { "\($0.setting): \($0.target)" }
     }
 
     private func read(into restore: NodeRestore, _ configuration: ClusterConfiguration) throws -> NodeRestore.Report {
@@ -99,10 +125,14 @@ package struct RestoreJob {
         )
         if let ownership { report.add(ownership, ["ownership": ownership]) }
         report.addMissing(from: restored)
-        let contacts: [String] = configuration.contacts.map { "\($0.setting): \($0.target)" }
-        let warning =
-            "Once started, it contacts the following. If it is a copy of a cluster that still runs, change them first:"
-        report.add(contacts.isEmpty ? nil : ([warning] + contacts).joined(separator: "\n  "), ["contacts": contacts])
+        let isIsolated = restored.isIsolated
+        report.add(
+            isIsolated ? "It is an isolated copy: its outboxes, webhooks and hooks wait for `vencejo activate`." : nil,
+            ["isolated": isIsolated]
+        )
+        let contacts = RestoreJob.describe(configuration.contacts.filter { !isIsolated || !$0.waitsForActivation })
+        let lines = ["Once started, it contacts"] + contacts
+        report.add(contacts.isEmpty ? nil : lines.joined(separator: "\n  "), ["contacts": contacts])
         report.finish()
         if !isJSON { FoundingSteps.print(for: node, configuration, identity: restored.identity) }
     }
@@ -243,18 +273,6 @@ package struct RestoreJob {
         return counts.allSatisfy { $0.value.failures == 0 }
     }
 
-    private func connect(_ configuration: ClusterConfiguration) async -> any RoomTarget {
-        do {
-            return try await AdminRooms(configuration)
-        } catch {
-            Output.error("vencejo: warning: restoring as a client, which loses tags and senders: \(error)")
-            Output.error("vencejo: warning: a client cannot see what was erased since the backup: erase it again")
-            var settings = ClientSettings()
-            settings.token = token
-            return ClientRooms(configuration.gatewayURLs, settings)
-        }
-    }
-
     /// Returns false if the cluster has refused something.
     private func copyBack(
         rooms pattern: String,
@@ -264,12 +282,10 @@ package struct RestoreJob {
         _ report: inout RestoreReport
     ) async throws -> Bool {
         let began = MonotonicClock.now()
-        let target = await connect(configuration)
+        let target = try await AdminRooms(configuration)
         var job = RoomRestore.Job(configuration: configuration, target: target, backup: backup, replaces: replaces)
-        if target is AdminRooms {
-            let client = await ErasureClient(await AdminPorts(configuration))
-            job.erasures = { (partition: PartitionID) in try await client.ledger(of: partition) }
-        }
+        let client = await ErasureClient(await AdminPorts(configuration))
+        job.erasures = { (partition: PartitionID) in try await client.ledger(of: partition) }
         let outcome = try await RoomRestore.run(job, Glob(Array(pattern.utf8)), from: restore)
         if let room = outcome.leftOut {
             Output.error("vencejo: keyed rooms of nodes and of connections, such as \(room), are left out")

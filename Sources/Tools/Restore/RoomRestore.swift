@@ -192,15 +192,13 @@ struct RoomRestore: Sendable {
                     outcome.erased += 1
                 } else if hasExpired || publication.isStale(at: began) {
                     outcome.expired += 1
-                } else if let message = job.target.carried(try MessageBody(decoding: publication.body)) {
-                    publication.body = message.encoded()[...]
+                } else {
+                    publication.body = job.target.carried(try MessageBody(decoding: publication.body)).encoded()[...]
                     missing.noteSaved(publication)
                     if publication.offset >= firstOverdue, publication.timestamp < erased.unknownBefore {
                         possiblyErased.insert(publication.offset)
                     }
                     count += 1
-                } else {
-                    outcome.messages.noteFailure("\(room): it has binary messages: \(ClientRooms.advice)")
                 }
             }
         }
@@ -312,7 +310,7 @@ struct RoomRestore: Sendable {
         while stamp.sequence < offsets.count, let page = try savedPage(from: &offset, overdue) {
             var commands: [PublishCommand] = []
             for publication in page where offsets.contains(publication.offset) {
-                guard var message = job.target.carried(try MessageBody(decoding: publication.body)) else { continue }
+                var message = job.target.carried(try MessageBody(decoding: publication.body))
                 let age = max(began, publication.timestamp) - publication.timestamp
                 if message.timeToLive > 0 { message.timeToLive -= min(age, message.timeToLive - 1) }
                 let command = PublishCommand(room: room, producer: stamp, body: message.encoded()[...])
@@ -378,13 +376,6 @@ struct RoomRestore: Sendable {
         guard isKeyed else {
             return outcome.tableKeys.noteFailure("\(room): its namespace needs keyed = true", count: table.count)
         }
-        guard job.target is AdminRooms else {
-            outcome.tableKeys = try await TableRestore(target: job.configuration, replaces: job.replaces).run(
-                table,
-                of: room
-            )
-            return
-        }
         let keysMax = job.configuration.namespace(for: "\(room)".utf8).maxKeys
         var next: [UInt8]? = []
         do {
@@ -405,7 +396,7 @@ struct RoomRestore: Sendable {
                         timeToLive: rest,
                         keysMax: keysMax
                     )
-                    let body = job.target.carried(try MessageBody(decoding: row.body))?.encoded()[...] ?? row.body
+                    let body = job.target.carried(try MessageBody(decoding: row.body)).encoded()[...]
                     return PublishCommand(room: room, body: body, terms: terms)
                 }
                 try await write(commands, size: \.body.count, as: RestoreCall.publish, counting: \.tableKeys)
@@ -449,5 +440,12 @@ struct RoomRestore: Sendable {
             }
             if let reason = reasons.first { throw RoomRefusal(description: reason) }
         }
+    }
+}
+
+extension ClusterConfiguration {
+    /// Only the nodes write to their own rooms, and the connections that keys belonged to are gone.
+    func restoresTable(of room: String) -> Bool {
+        isKeyed(room) && !roomsOfNodes.contains(room) && namespace(for: room.utf8).clientKey != .clientID
     }
 }

@@ -45,7 +45,9 @@ struct Vencejo: AsyncParsableCommand {
             ),
             CommandGroup(
                 name: "Backup and data loss",
-                subcommands: [BackupCommand.self, RestoreCommand.self, RecoverCommand.self, LogCommand.self]
+                subcommands: [
+                    BackupCommand.self, RestoreCommand.self, ActivateCommand.self, RecoverCommand.self, LogCommand.self,
+                ]
             ),
             CommandGroup(name: "Standby region", subcommands: [RegionCommand.self, PromoteCommand.self]),
             CommandGroup(

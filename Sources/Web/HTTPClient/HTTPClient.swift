@@ -18,6 +18,8 @@ package final class HTTPClient: @unchecked Sendable {
         package var proxies = ProxyRules()
         /// CAs to trust besides the system's. May be empty.
         package var caFile = ""
+        /// Asked before each request. If it returns a reason, the request fails without being sent.
+        package var refusal: @Sendable () -> String? = { nil }
         /// Public addresses are not dialled.
         fileprivate var isPrivateOnly = false
 
@@ -142,6 +144,7 @@ package final class HTTPClient: @unchecked Sendable {
         let login = url.basicAuthorization.map { [(name: "Authorization", value: $0)] } ?? []
         let message = HTTPMessage(method: method, target: target ?? url.target, fields: login + headers, body: body)
         let request = Request(message, of: caller, until: MonotonicClock.now() + timeout, done)
+        if let reason = options.refusal() { return fail(request, Failure(reason)) }
         guard let fallback else { return enqueue(request) }
         let (isDirect, isSettled) = fallback.route
         if isSettled { client(isDirect: isDirect).enqueue(request) } else { explore(request, isDirect, fallback) }

@@ -11,7 +11,7 @@ import Rooms
 /// which only the new node votes, in a term in which nobody has voted, and with new epochs for all rooms. The old nodes
 /// are removed by force, so that none of them can be mistaken for a member.
 package struct RestoredCluster: Sendable {
-    package let control: ControlState
+    package private(set) var control: ControlState
     package let node: NodeID
     /// The term of the first entries that are not from the backup.
     package let term: Term
@@ -39,6 +39,15 @@ package struct RestoredCluster: Sendable {
         self.node = node.id
         self.time = time
         term = RestoredCluster.firstTerm(after: cut)
+    }
+
+    /// Makes the cluster an isolated copy. Its feature level rises at once, which shuts out the nodes that would ignore
+    /// that. Returns false if its records are full.
+    package mutating func isolate() -> Bool {
+        _ = control.apply(.setFeatureLevel(FeatureLevel.isolatedCopies))
+        return control.apply(
+            .write(ClusterRecords.Change(revision: control.records.revision, rows: [.isolation(true)]))
+        )
     }
 
     /// Far above the term of any entry in the backup.

@@ -6,6 +6,9 @@ extension ClusterConfiguration {
         package let setting: String
         /// What the setting points at, such as a URL's origin or a table's name. Contains no secrets.
         package let target: String
+
+        /// Whether an isolated copy does without it. It still needs to find its members, and to verify tokens.
+        package var waitsForActivation: Bool { !setting.hasPrefix("gossip.") && setting != "auth.token_keys" }
     }
 
     /// The web servers among `contacts`.

@@ -71,6 +71,7 @@ final class NodeRecords: @unchecked Sendable {
     private let writer: LogWriter
     private let events: EventLog
     private let logger: Logger
+    private let isolation: Isolation
     private let inboxes: ShardInboxes
     private var redis: RESPNode?
     /// May be read by any thread.
@@ -81,12 +82,13 @@ final class NodeRecords: @unchecked Sendable {
     let usage = RankedLock(.registry, 0.0)
     let backups = RankedLock(.registry, BackupHistory(ClusterRecords()))
 
-    init(_ storage: NodeStorage, _ inboxes: ShardInboxes, _ events: EventLog, _ logger: Logger) {
+    init(_ storage: NodeStorage, _ inboxes: ShardInboxes, _ events: EventLog, _ setup: NodeSetup) {
         known = storage.records
         writer = storage.writer
         self.inboxes = inboxes
         self.events = events
-        self.logger = logger
+        logger = setup.logger
+        isolation = setup.isolation
     }
 
     /// Called once, before the node serves clients.
@@ -158,7 +160,15 @@ final class NodeRecords: @unchecked Sendable {
         let history = BackupHistory(known)
         backups.withLock { $0 = history }
         shareUsage()
+        shareIsolation()
         if revocations.withLock({ $0.table.digest }) != known.revocations.digest { shareRevocations() }
+    }
+
+    private func shareIsolation() {
+        guard isolation.set(known.isIsolated) else { return }
+        let text = isolation.refusal ?? "the copy is activated, and contacts other systems from now on"
+        events.append(kind: "recovery", text)
+        logger.notice("\(text)")
     }
 
     private func shareUsage() {

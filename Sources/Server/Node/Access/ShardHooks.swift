@@ -4,6 +4,7 @@ import EventLoops
 import Gateway
 import HTTP
 import HTTPClient
+import NodeKit
 import NodeSettings
 import Sessions
 
@@ -36,6 +37,7 @@ struct ShardHooks: @unchecked Sendable {
         _ configuration: ClusterConfiguration,
         _ endpoints: Set<HookEndpoint>,
         _ keys: NodeAPIKeys,
+        _ isolation: Isolation,
         for shard: GatewayShard,
         after former: ShardHooks? = nil
     ) throws(HTTPClient.Failure) {
@@ -49,6 +51,11 @@ struct ShardHooks: @unchecked Sendable {
         )
         let kept = former?.requestSettings == requestSettings ? former : nil
         let fixedHeaders: HTTPHeaders = auth.hookHeaders.map { ($0.name, $0.value.text) }
+        func options(connections: Int) -> HTTPClient.Options {
+            var options = configuration.httpClientOptions(connections: connections)
+            options.refusal = { isolation.refusal }
+            return options
+        }
         // Publish hooks and RPCs (`hasEffects`) use the `rpc` timeout and connection limit. The others use `auth`'s.
         func backend(_ hook: Hook, _ text: String, setting: String? = nil) throws(HTTPClient.Failure) -> HTTPHook {
             guard let url = HTTPURL(text) else { throw HTTPClient.Failure("\(hook.rawValue) is not a URL") }
@@ -60,9 +67,7 @@ struct ShardHooks: @unchecked Sendable {
                 fixedHeaders: fixedHeaders,
                 isBinary: auth.binaryEncoding,
                 timeout: hook.hasEffects ? http.rpcTimeout : http.authTimeout,
-                options: configuration.httpClientOptions(
-                    connections: hook.hasEffects ? http.rpcConnections : http.authConnections
-                ),
+                options: options(connections: hook.hasEffects ? http.rpcConnections : http.authConnections),
                 on: shard.loop
             )
         }
@@ -75,7 +80,7 @@ struct ShardHooks: @unchecked Sendable {
                 fixedHeaders: fixedHeaders,
                 isBinary: auth.binaryEncoding,
                 timeout: http.authTimeout,
-                options: configuration.httpClientOptions(connections: http.authConnections),
+                options: options(connections: http.authConnections),
                 on: shard.loop
             )
             authorizer = (auth.connectURL, backend)

@@ -15,6 +15,7 @@ struct NodeControl: Sendable {
 
     func run(_ command: String, _ parameters: [String: String]) async -> CommandOutcome {
         if command == "revoke" { return await RevocationRequest.run(parameters, revoke) }
+        if command == "activate" { return await activate() }
         switch request(command, parameters) {
         case .failure(let refusal): return .invalid(refusal.reason)
         case .success(let request):
@@ -49,6 +50,15 @@ struct NodeControl: Sendable {
             return .done(RevocationReport(unreached: spread.unreached, isListComplete: spread.isListComplete).json())
         case .outdated: return .refused("another change came first: try again")
         case .failed(let reason): return .unavailable(reason)
+        }
+    }
+
+    /// Ends the isolation of a copy. Repeating it does no harm.
+    private func activate() async -> CommandOutcome {
+        switch await records.change([.isolation(false)]) {
+        case .done: .done(#"{"state":"done"}"#)
+        case .outdated: .refused("another change came first: try again")
+        case .failed(let reason): .unavailable(reason)
         }
     }
 

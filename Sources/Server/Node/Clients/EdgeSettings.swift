@@ -24,7 +24,8 @@ final class EdgeSettings: Sendable {
         let keys = NodeAPIKeys(setup, shards)
         var installed: [ShardHooks] = []
         for shard in shards {
-            let backends = try ShardHooks(setup.configuration, shard.configuration.hookEndpoints, keys, for: shard)
+            let endpoints = shard.configuration.hookEndpoints
+            let backends = try ShardHooks(setup.configuration, endpoints, keys, setup.isolation, for: shard)
             try await shard.loop.loop.submit { backends.install() }.get()
             installed.append(backends)
         }
@@ -46,7 +47,7 @@ final class EdgeSettings: Sendable {
         gateway.addressQuota = AddressRates(running)
         let endpoints = gateway.hookEndpoints
         let backends = try zip(shards, hooks.withLock { $0 }).map { shard, former in
-            try ShardHooks(running, endpoints, keys, for: shard, after: former)
+            try ShardHooks(running, endpoints, keys, setup.isolation, for: shard, after: former)
         }
         return { [self, gateway] in
             setup.quotas = quotas

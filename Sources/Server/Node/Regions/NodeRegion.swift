@@ -100,6 +100,7 @@ struct NodeRegion: Sendable {
         var last = RegionStatus()
         while true {
             try await Task.sleep(for: .milliseconds(250))
+            carrier.setDialling(node.mayDialRegion)
             let status = await ask(shard: 0) { $0.regionStatus() }
             noteChanges(from: last, to: status)
             last = status

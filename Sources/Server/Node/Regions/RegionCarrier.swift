@@ -3,6 +3,7 @@ import Cluster
 import ClusterConfiguration
 import EventLoops
 import Hubs
+import Locks
 import Logging
 import NIOCore
 import NodeAccess
@@ -15,12 +16,14 @@ import SystemOpenSSL
 
 /// Carries messages between this node's brokers and the other region. It has a thread of its own, so that encoding,
 /// encryption and handshakes never delay a commit.
-struct RegionCarrier: Sendable {
+final class RegionCarrier: Sendable {
     private let setup: NodeSetup
     private let loops: Shards
     private let links: RegionLinks
     private let outgoing: Inbox<RegionEnvelope>
     private let files: FileChanges
+    /// The links get these settings without their peers, unless `isDialling`.
+    private let wanted: RankedLock<(settings: RegionLinkSettings, isDialling: Bool)>
 
     /// Returns nil if no other region is configured.
     init?(_ setup: NodeSetup, node: NodeID, _ members: ClusterMembers) throws {
@@ -28,7 +31,9 @@ struct RegionCarrier: Sendable {
         guard region.isEnabled else { return nil }
         self.setup = setup
         files = FileChanges(region.files)
-        let settings = try RegionLinkSettings(region)
+        var settings = try RegionLinkSettings(region)
+        wanted = RankedLock(.registry, (settings, false))
+        settings.peers = []
         loops = Shards(count: 1, uring: .never, pollsIfBusy: false)
         links = RegionLinks(
             shard: loops[0],
@@ -41,9 +46,10 @@ struct RegionCarrier: Sendable {
         outgoing = Inbox(shard: loops[0], capacity: 1 << 16)
     }
 
+    /// Starts to listen. See `setDialling`.
     func start(_ inboxes: ShardInboxes, _ map: PartitionMap) async throws {
-        try await loops[0].loop.submit {
-            outgoing.open { envelopes in
+        try await loops[0].loop.submit { [self] in
+            outgoing.open { [links] envelopes in
                 for envelope in envelopes {
                     // Mixed, because the partitions of one node or shard may be an arithmetic sequence.
                     let lane = SplitMix64.mix(UInt64(envelope.message.partition?.rawValue ?? 0)) >> 32
@@ -63,7 +69,21 @@ struct RegionCarrier: Sendable {
         } catch {
             throw NodeError.listen(what: "the other region", host: host, port: port, reason: NodeError.reason(error))
         }
-        setup.live.add(RegionLinkSettings.keys) { try prepare($0.region) }
+        setup.live.add(RegionLinkSettings.keys) { [self] in try prepare($0.region) }
+    }
+
+    /// Starts or stops connecting to `region.peers`.
+    func setDialling(_ isOn: Bool) {
+        if wanted.withLock({ exchange(&$0.isDialling, with: isOn) }) != isOn { updateLinks() }
+    }
+
+    private func updateLinks() {
+        loops[0].loop.execute { [self] in
+            let current = wanted.withLock { $0 }
+            var settings = current.settings
+            if !current.isDialling { settings.peers = [] }
+            links.use(settings)
+        }
     }
 
     func stop() async {
@@ -75,7 +95,7 @@ struct RegionCarrier: Sendable {
     func send(_ envelopes: [RegionEnvelope]) { _ = outgoing.post(contentsOf: envelopes) }
 
     func inspect() async -> (statistics: RegionLinkStatistics, expiry: CertificateExpiry)? {
-        try? await loops[0].loop.submit { (links.statistics, links.certificateExpiry) }.get()
+        try? await loops[0].loop.submit { [links] in (links.statistics, links.certificateExpiry) }.get()
     }
 
     /// Reloads the certificates whenever a file changes, until the task is cancelled.
@@ -91,6 +111,9 @@ struct RegionCarrier: Sendable {
     private func prepare(_ region: ClusterConfiguration.Region) throws -> @Sendable () -> Void {
         guard region.isEnabled else { throw NodeError.regionRemoved }
         let settings = try RegionLinkSettings(region)
-        return { loops[0].loop.execute { links.use(settings) } }
+        return { [self] in
+            wanted.withLock { $0.settings = settings }
+            updateLinks()
+        }
     }
 }

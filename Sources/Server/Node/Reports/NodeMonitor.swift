@@ -144,6 +144,7 @@ struct NodeMonitor: Sendable {
     func status(conditions: [ActiveCondition]) async -> StatusReport {
         var status = await drain.complete(await backplane.report.status())
         status.region = await backplane.region?.inspect()?.report
+        if setup.isolation.isOn { status.warnings.insert(Isolation.explanation, at: 0) }
         if status.ready, let reason = unreadiness(ReadinessPolicy()) { (status.ready, status.reason) = (false, reason) }
         let causes = NodeCauses(node: setup.own.id)
         let judge = outcomes.judge

@@ -149,10 +149,12 @@ final class ShardForwarders {
         return Entry(forwarder, watch, subject)
     }
 
-    func tick() {
+    /// - Parameter isIsolated: webhooks do not start. Their events wait in their rooms.
+    func tick(isIsolated: Bool) {
         guard !entries.isEmpty else { return }
         for entry in entries {
             for room in entry.watch?.takeRooms() ?? [] { entry.forwarder.wake(room) }
+            if isIsolated, entry.definition != nil { continue }
             let isOwner = broker.hub.acceptsOperations && broker.owns(entry.forwarder.homeRoom)
             if let occupancy = entry.occupancy {
                 occupancy.tick(entry.forwarder, isOwner: isOwner)

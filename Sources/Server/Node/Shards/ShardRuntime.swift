@@ -156,8 +156,9 @@ final class ShardRuntime: @unchecked Sendable {
             broker.tickLightly()
         }
         if shard.index == 0 { node.records.tick(now, self) }
-        forwarders?.tick()
-        for outbox in outboxes { outbox.tick(now) }
+        let isIsolated = node.setup.isolation.isOn
+        forwarders?.tick(isIsolated: isIsolated)
+        if !isIsolated { for outbox in outboxes { outbox.tick(now) } }
         retryReads(now)
         if now >= nextErasureCheck { checkErasures(now) }
         shard.postponeTick(for: idlePause)

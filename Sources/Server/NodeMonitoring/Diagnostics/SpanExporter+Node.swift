@@ -30,6 +30,7 @@ extension SpanExporter {
         do {
             var options = setup.configuration.httpClientOptions
             options.caFile = export.certificate ?? options.caFile
+            options.refusal = { [isolation = setup.isolation] in isolation.refusal }
             let exporter = try SpanExporter(url, settings, options: options, on: shard, warn: warn)
             for probe in probes { probe.exportSpans(to: exporter, ratio: export.ratio) }
             logger.notice("spans are exported to \(url.origin)")

@@ -1,5 +1,6 @@
 import AdminClient
 import ArgumentParser
+import Backup
 import BackupEngine
 import ClusterConfiguration
 import CommandKit
@@ -33,6 +34,12 @@ struct RestoreCommand: AsyncParsableCommand {
 
     @OptionGroup var first: FirstNodeOptions
 
+    @Flag(help: "The original cluster is gone: the new one reads its outboxes, and calls its webhooks and hooks.")
+    var asReplacement = false
+
+    @Flag(help: "The new cluster is a copy, e.g. for staging: it contacts no other system until `vencejo activate`.")
+    var asCopy = false
+
     @Option(name: .long, help: "Restore to this point in time, e.g. 2026-12-22T20:00:00Z.")
     var until: String?
 
@@ -48,7 +55,7 @@ struct RestoreCommand: AsyncParsableCommand {
     @Flag(name: .long, help: "With --keys and --rooms: overwrite existing keys instead of skipping them.")
     var replace = false
 
-    @Option(name: .long, help: "With --rooms, if no admin port can be used: the token of a user who may publish.")
+    @Option(name: .long, help: .hidden)
     var token: String?
 
     @Flag(name: .long, help: "Restore to a temporary node, verify it, report the timings, and clean up.")
@@ -65,6 +72,9 @@ struct RestoreCommand: AsyncParsableCommand {
 
     @Option(name: .long, help: "With --drill: write the result to this file in the Prometheus text format.")
     var metricsFile: String?
+
+    @Flag(name: .long, help: "Accept backups that are not encrypted, although a key is set.")
+    var allowUnencrypted = false
 
     @OptionGroup var keyOptions: BackupKeyOptions
     @OptionGroup var configurationOptions: ConfigurationOptions
@@ -86,6 +96,16 @@ struct RestoreCommand: AsyncParsableCommand {
         if isBeside, first.node != nil || first.data != nil {
             throw ValidationError("--node and --data are for a new cluster, without --rooms, --keys and --drill")
         }
+        if asReplacement, asCopy { throw ValidationError("give either --as-replacement or --as-copy") }
+        if isBeside, asReplacement || asCopy {
+            throw ValidationError("--as-replacement and --as-copy are for a new cluster")
+        }
+        if allowUnencrypted, keyOptions.requireEncryption {
+            throw ValidationError("--allow-unencrypted contradicts --require-encryption")
+        }
+        if token != nil {
+            throw ValidationError("leave out --token: --rooms needs an admin port, to learn what has been erased")
+        }
         if files.contains(where: { $0.hasPrefix("redis://") || $0.hasPrefix("rediss://") }) {
             throw ValidationError("a Redis server is not a backup: use vencejo import (keys) or takeover (rooms)")
         }
@@ -93,13 +113,15 @@ struct RestoreCommand: AsyncParsableCommand {
 
     func run() async throws {
         let configuration = try configurationOptions.load(for: isBeside ? .command : .node)
-        var job = RestoreJob(files: files, keys: keyOptions.source, host: InProcessNode())
+        var keySource = keyOptions.source
+        keySource.keyRequiresEncryption = !allowUnencrypted
+        var job = RestoreJob(files: files, keys: keySource, host: InProcessNode())
+        job.purpose = asCopy ? .copy : asReplacement ? .replacement : nil
         job.until = until.flatMap(UTCText.parse)
         job.isJSON = json
         job.rooms = rooms
         job.keys = keys
         job.replaces = replace
-        job.token = token
         job.isDrill = drill
         job.workFolder = work
         job.metricsFile = metricsFile

@@ -75,6 +75,17 @@ import Testing
         #expect(snapshot.descriptor.index == 10 && snapshot.descriptor.membership.voters == [NodeID(77)])
     }
 
+    @Test("a copy is isolated in its first snapshot, at a level that earlier releases cannot join")
+    func isolation() throws {
+        var cluster = try Self.restored().new
+        #expect(!cluster.control.records.isIsolated)
+        let isAccepted = cluster.isolate()
+        let state = try ControlState(snapshot: cluster.controlSnapshot(after: 9).state)
+        #expect(isAccepted && state.records.isIsolated && state.featureLevel == 7)
+        let activation = ClusterRecords.Change(revision: state.records.revision, rows: [.isolation(false)])
+        #expect(state.records.changed(by: activation)?.isIsolated == false)
+    }
+
     @Test("rooms continue with new epochs and keys unchanged, both in an unused term")
     func partitions() throws {
         let cluster = try Self.restored().new

@@ -14,7 +14,7 @@ import Testing
 extension RealProcesses {
     /// What backups and restores report and leave behind, when they are misused or interrupted.
     @Suite(.timeLimit(.minutes(5))) struct BackupMishapTests {
-        @Test("with a key, a plain backup gets a warning and is not continued; --require-encryption refuses it")
+        @Test("with a key, a plain backup is not continued, and is restored only with --allow-unencrypted")
         func plain() async throws {
             try await ProcessCluster.runForBackups { cluster, folder in
                 let key = ["--key-file", cluster.directory + "/key"]
@@ -24,10 +24,12 @@ extension RealProcesses {
                 try await cluster.succeed(["backup", "--to", folder, "--since", "last"] + key)
                 let files = BackupFiles.list(folder, "Z.backup")
                 try #require(files.count == 2)
-                for command in [["backup", "check"] + key, ["restore", "--data", folder] + key] {
-                    try await cluster.fail(command + [files[0], "--require-encryption"], saying: "not encrypted")
-                    #expect(try await cluster.succeed(command + [files[0]]).contains("not encrypted"))
-                }
+                let check = ["backup", "check", files[0]] + key
+                try await cluster.fail(check + ["--require-encryption"], saying: "not encrypted")
+                #expect(try await cluster.succeed(check).contains("not encrypted"))
+                let restore = ["restore", files[0], "--data", folder] + key
+                try await cluster.fail(restore, saying: "--allow-unencrypted")
+                try await cluster.succeed(restore + ["--allow-unencrypted"])
                 try await cluster.succeed(["backup", "check", files[1], "--require-encryption"] + key)
             }
         }

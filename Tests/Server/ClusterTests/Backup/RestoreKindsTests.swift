@@ -177,27 +177,28 @@ extension RealProcesses {
                 try await call(cluster, "history_remove", "slow")
                 try await call(cluster, "unschedule", "later", #","schedule_id":"k""#)
                 #expect(try await restored() == [250, 1, 0])
-                let asClient = ["restore", "--rooms", "a*b", "--work", cluster.directory] + BackupFiles.list(folder)
-                let lossy = try await cluster.command(asClient, try cluster.withoutAdminPorts())
-                #expect(lossy.exit == .code(1) && lossy.text.contains("it has binary messages"), "\(lossy)")
             }
         }
 
-        @Test("restoring rooms into a cluster that is down fails with a clear error")
-        func targetDown() async throws {
+        @Test("without an admin port, which knows what has been erased, no room is restored")
+        func withoutAdminPort() async throws {
+            try await ProcessCluster.runForBackups(Self.sections) { cluster, folder in
+                try await call(cluster, "publish", "slow", #","data":"erase me""#)
+                try await cluster.succeed(["backup", "--to", folder])
+                try await call(cluster, "message_erase", "slow", #","offset":1"#)
+                let restore = ["restore", "--rooms", "slow", "--work", cluster.directory] + BackupFiles.list(folder)
+                let refused = try await cluster.command(restore, try cluster.withoutAdminPorts())
+                #expect(refused.exit == .code(1) && refused.text.contains("not done"), "\(refused)")
+                #expect(try await !call(cluster, "history", "slow", #","limit":-1"#).contains("erase me"))
+                await cluster.kill(0)
+                try await cluster.fail(restore, saying: "not done: ")
+            }
+        }
+
+        @Test("messages come back from a backup that is older than their retention")
+        func old() async throws {
             try await ProcessCluster.runForBackups(Self.sections) { cluster, folder in
                 try await call(cluster, "publish", "slow", #","data":1"#)
-                try await cluster.succeed(["backup", "--to", folder])
-                await cluster.kill(0)
-                let restore = ["restore", "--rooms", "slow", "--work", cluster.directory] + BackupFiles.list(folder)
-                try await cluster.fail(restore, saying: "not done: cannot reach the cluster: ")
-            }
-        }
-
-        @Test("messages come back from a backup that is older than their retention, and without an admin port")
-        func oldAndRemote() async throws {
-            try await ProcessCluster.runForBackups(Self.sections) { cluster, folder in
-                for number in 1...8 { try await call(cluster, "publish", "slow", #","data":\#(number)"#) }
                 try await cluster.succeed(["backup", "--to", folder])
                 let client = try await cluster.client(0)
                 var events = client.subscribe("brief").makeAsyncIterator()
@@ -213,13 +214,6 @@ extension RealProcesses {
                 try await Task.sleep(for: .milliseconds(1200))
                 try await cluster.succeed(["backup", "--to", folder, "--since", "last"])
                 #expect(try await report(cluster, folder, "--rooms", "brief", "--until", moment)["messages_back"] == 1)
-
-                try await call(cluster, "history_remove", "slow")
-                let restore = ["restore", "--rooms", "slow", "--work", cluster.directory] + BackupFiles.list(folder)
-                for count in [8, 0] {
-                    let done = try await cluster.command(restore, try cluster.withoutAdminPorts())
-                    #expect(done.exit == .code(0) && done.text.contains("\(count) messages restored"), "\(done)")
-                }
             }
         }
     }

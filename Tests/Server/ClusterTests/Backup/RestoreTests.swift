@@ -5,12 +5,10 @@ import Foundation
 import Glibc
 import Primitives
 import RESP
-import Rooms
 import TestKit
 import Testing
 import VencejoClient
 
-@testable import Restore
 @testable import vencejo
 
 extension RealProcesses {
@@ -230,11 +228,7 @@ extension RealProcesses {
                 #expect(try await call("map_clear", #"{"channel":"board"}"#).contains(#""num_keys":603"#))
                 try await call("map_publish", #"{"channel":"board","key":"k7","data":"new"}"#)
                 let restore = ["restore", file, "--rooms", "board*", "--work", cluster.directory]
-                // Without admin ports, the restore falls back to the HTTP API.
-                let remote = try cluster.withoutAdminPorts()
-                let keyless = try await cluster.command(restore, remote)
-                #expect(keyless.exit == .code(1) && keyless.text.contains("a valid key is needed"), "\(keyless)")
-                let back = try await cluster.command(restore, remote.merging(environment) { $1 })
+                let back = try await cluster.command(restore)
                 #expect(back.exit == .code(0), "\(back)")
                 #expect(back.text.contains("602 keys of 1 keyed rooms restored, 1 already exist"), "\(back)")
                 #expect(try await row("k7").contains(#""data":"new""#))
@@ -248,18 +242,6 @@ extension RealProcesses {
                 #expect(facts["table_keys_back"] as? Int == 603, "\(facts)")
                 #expect(try await row("k7").contains(#""data":7"#))
             }
-        }
-
-        @Test("a row is restored with its remaining TTL, and binary data that looks like text stays binary")
-        func keyedRow() throws {
-            let message = MessageBody(payload: Array("hi".utf8)[...], isJSON: false, key: Array("k".utf8))
-            let row = Publication(offset: 1, timestamp: 1000, body: message.encoded()[...])
-            var table = KeyedTable()
-            table.apply(row, timeToLive: 500)
-            let restore = TableRestore(target: ClusterConfiguration(), replaces: true)
-            let command = try restore.command(for: row, of: table, in: RoomName("board"), 1200)
-            let expected = #"{"map_publish":{"channel":"board","key":"k","b64data":"aGk=","ttl_ms":300}}"#
-            #expect(String(decoding: command, as: UTF8.self) == expected)
         }
     }
 }

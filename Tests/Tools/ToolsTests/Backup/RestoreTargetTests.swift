@@ -241,33 +241,4 @@ import Testing
         ]
         for (name, count) in expected { #expect(report.members.contains("\"\(name)\":\(count)")) }
     }
-
-    @Test("through the HTTP API, a row is sent again only after a temporary error, and never if it is too large")
-    func tableRows() async throws {
-        var batch = RoomEntryWriter(timestamp: 1000)
-        batch.configure(NamespaceTable([], limits: RoomLimits()), epochSeed: 1)
-        for number in UInt64(1)...5 {
-            let payload = ArraySlice<UInt8>(repeating: 49, count: number == 5 ? 1000 : 1)
-            let body = MessageBody(payload: payload, key: Array("\(number)".utf8))
-            let bytes: [UInt8] = Rooms.PublishCommand(RoomName("a"), body).encoded()
-            batch.publish(relay: RelayID(rawValue: 1), sequence: number, acknowledgedBelow: 1, command: bytes[...])
-        }
-        var (state, effects) = (PartitionState(partition: PartitionID(0)), [PartitionState.Effect]())
-        try state.apply(index: 1, data: batch.bytes, into: &effects)
-        let errors = #"{"error":{"message":"no"}},{"error":{"message":"busy","temporary":true}}"#
-        let replies = Shared<[String]>([#"{},{"map_publish":{"suppressed":true}},"# + errors, "{}"])
-        let server = try RawSocket.serveHTTP { _, _ in
-            let next: String = replies.change { $0.isEmpty ? "" : $0.removeFirst() }
-            return (200, Array(#"{"replies":[\#(next)]}"#.utf8))
-        }
-        defer { server.shutDown() }
-        var (target, node) = (ClusterConfiguration(), ClusterConfiguration.Node())
-        node.host = "127.0.0.1"
-        node.gatewayPort = server.localPort
-        target.limits.httpBody = 1000
-        target.nodes = [node]
-        let table = state.table(of: RoomName("a"))
-        let counts = try await TableRestore(target: target, replaces: false).run(table, of: RoomName("a"))
-        #expect("\(counts.copied) \(counts.kept) \(counts.failures) \(counts.reason)" == "2 1 2 no")
-    }
 }
