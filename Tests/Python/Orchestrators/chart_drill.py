@@ -60,6 +60,23 @@ def validate():
     assert kept.count("resource-policy: keep") == kept.count("Prune=false") == 3, "Argo CD would prune one"
 
 
+def upgrade_earlier_release():
+    step("a release from before 0.7.0 is upgraded only with its choices, and keeps the hooks' key")
+    upgrade = f"helm upgrade --install earlier {CHART} --force-conflicts --set replicas=0"
+    shell(upgrade)
+    shell(upgrade)
+    assert "VENCEJO_AUTH_HOOK_KEY" in secret("earlier-vencejo")
+    shell("kubectl annotate statefulset earlier-vencejo vencejo/defaults-")
+    assert api(f"{CORE}/secrets/earlier-vencejo", "PATCH", {"data": {"VENCEJO_AUTH_HOOK_KEY": None}})
+    choices = ["VENCEJO_AUTH_DEFAULT_ACCESS", "VENCEJO_NAMESPACE_0_PREFIX", "VENCEJO_AUTH_HOOK_KEY"]
+    refusal = shell(f"! {upgrade} --reuse-values --set env.VENCEJO_GATEWAY_RPC_URL=http://backend 2>&1")
+    assert all(choice in refusal for choice in choices), refusal
+    shell(f"{upgrade} --set env.VENCEJO_AUTH_DEFAULT_ACCESS=allow,env.VENCEJO_NAMESPACE_0_PREFIX=")
+    assert "VENCEJO_AUTH_HOOK_KEY" not in secret("earlier-vencejo")
+    assert choices[0] in shell(f"! {upgrade} 2>&1"), "a later upgrade could drop the choices"
+    shell("helm uninstall earlier")
+
+
 class Release:
     def __init__(self):
         self.kubelet = Kubelet()
@@ -194,6 +211,7 @@ def drill():
     Path("values.json").write_text(json.dumps(VALUES))
     start_control_plane()
     validate()
+    upgrade_earlier_release()
     release = Release()
     release.install()
     release.scale()

@@ -306,7 +306,8 @@ def planned_restart(starter):
 def redis_mode(starter):
     redis = starter.spawn("redis-server", "--bind", starter.host, "--port", "7000", "--protected-mode", "no")
     url = f"redis://{starter.host}:7000"
-    starter.serve(cluster_mode="cluster", cluster_backplane="redis", redis_url=url, auth_token_secret=SECRET)
+    tokens = {"auth_token_secret": SECRET, "auth_default_access": "closed"}
+    starter.serve(cluster_mode="cluster", cluster_backplane="redis", redis_url=url, **tokens)
     join(starter, "ann", "lobby")
     page = Console(starter)
     page.says(".halves", "lobby")

@@ -49,9 +49,11 @@ extension ChangedDefaults.Choice {
 
 extension ClusterConfiguration {
     fileprivate var accessChange: ChangedDefaults.Change? {
-        guard auth.knowsUsers, !namesDefaultAccess, let open = namespaces.last(where: \.leavesAccessToDefault)
+        guard auth.knowsUsers, !namesDefaultAccess,
+            let open = namespaces.last(where: { !$0.rolesLeftToDefault.isEmpty })
         else { return nil }
-        let example = open.isImplied ? "rooms without a namespace" : open.keyPath
+        let keys = open.rolesLeftToDefault.joined(separator: " or ")
+        let example = open.isImplied ? "rooms without a namespace" : "\(open.keyPath), which has no \(keys)"
         return ChangedDefaults.Change(
             explanation: "Every user had access where no roles are listed, as in \(example). Now that takes a grant.",
             keep: ChangedDefaults.Choice(auth: "default_access", "allow"),
@@ -88,12 +90,14 @@ extension ClusterConfiguration {
 }
 
 extension ClusterConfiguration.Namespace {
-    /// Whether `auth.default_access` decides what a user may do in these rooms.
-    fileprivate var leavesAccessToDefault: Bool {
-        // Only tokens and the publish hook have ever opened private rooms.
-        if prefix.hasPrefix("$") { return false }
-        let leavesReading = subscribeRoles.isEmpty && !anonymousSubscribe && subscribeURL.isEmpty
-        let leavesPublishing = publishRoles.isEmpty && !anonymousPublish && publishURL.isEmpty
-        return leavesReading || leavesPublishing
+    /// The lists of roles in whose place `auth.default_access` decides what a user may do.
+    fileprivate var rolesLeftToDefault: [String] {
+        // Private rooms have always needed a grant.
+        if prefix.hasPrefix("$") { return [] }
+        var keys: [String] = []
+        if subscribeRoles.isEmpty, !anonymousSubscribe, subscribeURL.isEmpty { keys.append("subscribe_roles") }
+        if publishRoles.isEmpty, !anonymousPublish, publishURL.isEmpty { keys.append("publish_roles") }
+        if sharedCursorRoles.isEmpty, deliveryClass != .bestEffort { keys.append("shared_cursor_roles") }
+        return keys
     }
 }

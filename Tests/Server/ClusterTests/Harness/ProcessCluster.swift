@@ -272,7 +272,12 @@ final class ProcessCluster: Sendable {
         program: String? = nil,
         onLine: @escaping @Sendable (String) -> Void
     ) throws -> ChildProcess {
-        var arguments = arguments
+        var (arguments, environment) = (arguments, environment)
+        // Redis mode insists on a choice.
+        let key = "VENCEJO_AUTH_DEFAULT_ACCESS"
+        if program == nil, options.mode == "redis", !options.sections.contains("default_access") {
+            environment[key] = environment[key] ?? options.environment[key] ?? "closed"
+        }
         if arguments.first == "serve" { arguments.append("--stop-with-input") }
         return try ChildProcess.start(
             try program ?? Executable.vencejo(),
