@@ -150,8 +150,9 @@ struct ClusterFile {
         if let (interval, timeout) = heartbeat {
             out += "\n[heartbeat.standard]\nping_interval = \"\(interval)s\"\nping_timeout = \"\(timeout)s\"\n"
         }
-        if knowsUsers { out += "\n[auth]\nuser_header = \"\(Self.userHeader)\"\norigins = [\"http://localhost\"]\n\n" }
-        if let tokenSecret { out += "\n[auth]\ntoken_secret = \"\(tokenSecret)\"\nstage = \"upgrade\"\n\n" }
+        let auth = "\n[auth]\ndefault_access = \"allow\"\n"
+        if knowsUsers { out += auth + "user_header = \"\(Self.userHeader)\"\norigins = [\"http://localhost\"]\n\n" }
+        if let tokenSecret { out += auth + "token_secret = \"\(tokenSecret)\"\nstage = \"upgrade\"\n\n" }
         out += """
 
             [limits]

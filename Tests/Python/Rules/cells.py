@@ -70,6 +70,7 @@ class Site(Starter):
         if self.mode == "redis":
             self.spawn("redis-server", "--bind", self.host, "--port", str(BACKPLANE), "--save", "")
             settings |= {"cluster_backplane": "redis", "redis_url": f"redis://{self.host}:{BACKPLANE}"}
+            settings = {"auth_default_access": "closed", "auth_hook_key": "the key of the hooks"} | settings
         if outboxes := [cell.id for cell in self.cells.values() if cell.way is Outbox]:
             self.database = self.enter_context(database.Database(self.host))
             schema = self.run("vencejo", "postgres", "schema", "--table", "placeholder")
