@@ -1,6 +1,6 @@
 """Upgrades a cluster from 0.6.0 node by node as the changelog says, while a user and a Redis backend keep working.
 
-Usage: VENCEJO_PREVIOUS=PROGRAM_OF_0.6.0 python changed_defaults.py VENCEJO [init] [chart]
+Usage: VENCEJO_PREVIOUS=PROGRAM_OF_0.6.0 python changed_defaults.py VENCEJO [init] [chart] [newcomer]
 """
 
 import itertools
@@ -190,30 +190,25 @@ def rpc_backend(cluster):
     return keys
 
 
+def install_chart(cluster):
+    names = ["CLUSTER_SECRET", "ADMIN_PASSWORD", "AUTH_TOKEN_SECRET", "AUTH_API_KEY", "RESP_PASSWORD"]
+    cluster.environment |= {f"VENCEJO_{name}": secrets.token_hex(24) for name in names}
+    for node in NODES:
+        cluster.file(node).write_text(EARLIER_CHART)
+    cluster.start(previous(), NODES)
+
+
 def chart(cluster):
     """The chart replaces its `config`. With an RPC backend, its pods rely on all three defaults."""
     earlier, keys = previous(), rpc_backend(cluster)
-    names = ["CLUSTER_SECRET", "ADMIN_PASSWORD", "AUTH_TOKEN_SECRET", "AUTH_API_KEY", "RESP_PASSWORD"]
-    cluster.environment |= {f"VENCEJO_{name}": secrets.token_hex(24) for name in names}
+    install_chart(cluster)
     api_key = cluster.environment["VENCEJO_AUTH_API_KEY"]
-    for node in NODES:
-        cluster.file(node).write_text(EARLIER_CHART)
-    cluster.start(earlier, NODES)
     with cluster.traffic():
         values = (DEPLOY / "helm/vencejo/values.yaml").read_text()
         for node in NODES:
             cluster.file(node).write_text(textwrap.dedent(re.search(r"(?m)^config: \|\n((?:  .*\n)+)", values)[1]))
 
-        # A new pod does not join the old ones without the choices.
-        newcomer = {name: value for name, value in cluster.environment.items() if not name.startswith("VENCEJO_NODE")}
-        newcomer |= {"VENCEJO_NODE": "n4", "VENCEJO_NODE_HOST": cluster.host, "VENCEJO_NODE_DATA_DIR": "data/n4"}
-        newcomer |= {f"VENCEJO_NODE_{kind.upper()}_PORT": str(port(kind, 3)) for kind in PORTS}
-        seed = f"{cluster.host}:{port('mesh', 0) + 1}"
-        join = [PROGRAM, "serve", "--config", cluster.file(0), "--join", seed]
-        assert cluster.spawn(*join, log="n4", env=newcomer).wait(60) == 78
-        assert "VENCEJO_AUTH_DEFAULT_ACCESS=allow" in (cluster.folder / "n4").read_text()
-
-        # Nor does an old pod start, which is what stops Argo CD.
+        # A pod does not start without the choices, which is what stops Argo CD.
         cluster.stop(2)
         refusal = cluster.run(*cluster.command(PROGRAM, 2), check=False)
         kept = re.findall(r"# or set (\w+)=(.*)", refusal)[::2]
@@ -227,7 +222,21 @@ def chart(cluster):
         for node in reversed(NODES):
             cluster.replace(node, PROGRAM)
     assert keys == {api_key}
-    assert len(cluster.status(0)["nodes"]) == len(NODES)
 
 
-main({test.__name__: (test, Cluster) for test in (init, chart)})
+def newcomer(cluster):
+    """An upgrade that replaces machines begins with an empty node, which has the same clients."""
+    install_chart(cluster)
+    variables = {name: value for name, value in cluster.environment.items() if not name.startswith("VENCEJO_NODE")}
+    variables |= {"VENCEJO_NODE": "n4", "VENCEJO_NODE_HOST": cluster.host, "VENCEJO_NODE_DATA_DIR": "data/n4"}
+    variables |= {f"VENCEJO_NODE_{kind.upper()}_PORT": str(port(kind, 3)) for kind in PORTS}
+    join = [PROGRAM, "serve", "--config", cluster.file(0), "--join", f"{cluster.host}:{port('mesh', 0) + 1}"]
+    for _ in range(2):
+        assert cluster.spawn(*join, log="n4", env=variables).wait(60) == 78
+    assert "VENCEJO_AUTH_DEFAULT_ACCESS=allow" in (cluster.folder / "n4").read_text()
+    process = cluster.spawn(*join, env=variables | {"VENCEJO_AUTH_DEFAULT_ACCESS": "allow"})
+    cluster.await_url(f"http://localhost:{port('admin', 3)}/health/ready", process)
+    cluster.use(3)
+
+
+main({test.__name__: (test, Cluster) for test in (init, chart, newcomer)})

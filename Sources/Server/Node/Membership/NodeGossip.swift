@@ -186,8 +186,8 @@ final class NodeGossip: @unchecked Sendable {
         redirect(alive)
     }
 
-    /// A node that replaces one of an earlier release serves the same clients, although its directory is empty. This
-    /// runs before it links to the members, so it exits before it can be admitted.
+    /// A node that replaces one of an earlier release serves the same clients, although its directory is empty. It
+    /// exits before it links to the members. They may have admitted it by then, and wait for its next start.
     private func checkDefaults(beside members: [Member]) {
         let hasEarlier = members.contains {
             $0.state.isLive && !$0.metadata.isJoining && EarlierRelease.includes(version: $0.metadata.version)

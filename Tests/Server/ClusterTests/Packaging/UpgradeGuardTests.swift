@@ -93,7 +93,7 @@ extension RealProcesses {
             .thorough,
             .enabled(if: Python.has("jwt, redis, websockets"), "needs Python clients"),
             .enabled(if: !ReleaseTests.previous.isEmpty, "VENCEJO_PREVIOUS names no binary"),
-            arguments: ["init", "chart"]
+            arguments: ["init", "chart", "newcomer"]
         )
         func rollingUpgrade(files: String) async throws {
             let result = try await Executable.run(
