@@ -12,7 +12,7 @@ import Rooms
 /// - A step without a room, such as a disconnect, may depend on any earlier row. It waits for all of them, and if it is
 ///   held back, so are all later rows.
 /// - A row that is invalid or has a step that is refused for good has failed. It is done only once it has been reported
-///   in `failedRoom`.
+///   in `failedRoom`. The report has the whole row. If the row could not be read whole, it has to stay in the table.
 /// - A row that is skipped as a rewritten copy of an earlier one could in rare cases be a new row (see
 ///   `OutboxCreation.Match`). It has not failed, but each such copy is reported in `migratedRoom`, so that no new row
 ///   vanishes unseen.
@@ -43,7 +43,9 @@ final class OutboxBatch {
         fileprivate var isReportRefused = false
         /// This copy of the row was taken for an earlier one, but could be a new row, and has yet to be reported.
         fileprivate var isUnreportedCopy = false
-        /// The row may be deleted.
+        /// The report of the row's `failure` lacks a part of the row.
+        fileprivate(set) var isReportCut = false
+        /// The row may be deleted, unless `isReportCut`.
         fileprivate(set) var isDone = false
         private var isCounted = false
         /// The row was taken for one that had been published before, and the reader has yet to log that.
@@ -83,7 +85,7 @@ final class OutboxBatch {
     private typealias Identity = (receipt: OutboxReceipt, creation: OutboxCreation?)
 
     private static let window = InFlight.Amount(commands: 1024, bytes: 1 << 20)
-    /// How much of a row's payload its report quotes.
+    /// How much of the payload a report quotes if the row could not be read whole.
     private static let excerptBytes = 16 << 10
     private static let migrationReason =
         "taken for an earlier row with the same id and payload, as happens after a migration or an UPDATE. "
@@ -273,15 +275,15 @@ final class OutboxBatch {
         let failure: String? = row.progress.isUnreportedFailure ? row.progress.failure : nil
         // An edit that is cut off may not show which message it changes. Erasure could not find its text, so omit it.
         let end = row.row.isTruncated ? NamedRooms(in: row.row).startOfCutChange : nil
-        let excerpt = row.row.payload.prefix(min(end ?? .max, OutboxBatch.excerptBytes))
+        let isWhole = row.row.isWhole
+        let excerpt = row.row.payload.prefix(isWhole ? .max : min(end ?? .max, OutboxBatch.excerptBytes))
         var json = Array(#"{"id":\#(row.row.key.id),"method":"#.utf8)
         JSONWriter.append(text: String(decoding: row.row.method.utf8.prefix(255), as: UTF8.self), to: &json)
         json += #","reason":"#.utf8
         JSONWriter.append(text: failure ?? OutboxBatch.migrationReason, to: &json)
         json += #","payload":"#.utf8
         JSONWriter.append(text: String(decoding: excerpt, as: UTF8.self), to: &json)
-        let isTruncated = row.row.isTruncated || excerpt.count < row.row.payload.count
-        json += #","truncated":\#(isTruncated)}"#.utf8
+        json += #","truncated":\#(!isWhole)}"#.utf8
         let hub = partitions.hub
         // The configuration guarantees only that `failedRoom` stores what it gets.
         let isQuiet = failure == nil && !row.progress.isReportRefused && hub.stores(settings.migratedRoom)
@@ -294,7 +296,10 @@ final class OutboxBatch {
             return nil
         }
         let identity = failure == nil ? identity(ofCopy: row) : identity(ofStep: 0, of: row)
-        let hasReceipt = !row.progress.isReportRefused || hub.supportsOutboxCreations && identity.creation != nil
+        // With a receipt, a cut report could pass for the whole one of a later reader, which would then delete the row.
+        let isCut = failure != nil && !isWhole
+        let hasReceipt =
+            !isCut && (!row.progress.isReportRefused || hub.supportsOutboxCreations && identity.creation != nil)
         perform(step, as: hasReceipt ? identity : nil, of: row) { [self] answer in
             switch answer {
             case .success(.duplicate?) where failure != nil: break
@@ -308,7 +313,10 @@ final class OutboxBatch {
                 // The failure of an earlier copy has been reported.
                 row.progress.isUnreportedCopy = true
             }
-            if failure != nil { row.progress.report = .decided(hasReceipt: hasReceipt && hub.stores(room)) }
+            if failure != nil {
+                row.progress.report = .decided(hasReceipt: hasReceipt && hub.stores(room))
+                row.progress.isReportCut = isCut
+            }
             conclude(row)
         }
     }

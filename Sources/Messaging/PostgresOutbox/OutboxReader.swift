@@ -75,6 +75,7 @@ package final class OutboxReader {
         var lookAhead = LookAhead()
         var rows = RowsInProgress()
         var deletions = PendingDeletions()
+        var abandoned = AbandonedRows()
         var otherReaders = OtherReaderWatch()
         var sinceClaim = SinceClaim.read
         /// False while the steps are sent without their `OutboxCreation`s, below feature level 6.
@@ -192,14 +193,15 @@ package final class OutboxReader {
         if !run.lookAhead.isSkippingHeldRows, run.sinceClaim == .unread { run.sinceClaim = .read }
         run.partitions.beginBatch()
         let plan = run.deletions.plan(limit: settings.batchSize, at: api.now)
-        let request = OutboxRequest(
+        var request = OutboxRequest(
             deleting: plan.deleting,
             skipping: plan.skipping + run.lookAhead.skipped,
-            limit: plan.overdue < OutboxReader.skipLimit ? run.pageSize.rows : 0,
+            limit: plan.overdue + run.abandoned.count < OutboxReader.skipLimit ? run.pageSize.rows : 0,
             bytes: OutboxReader.pageBytes,
             payloadLimit: settings.payloadLimit
         )
-        run.source.exchange(request) { [weak self, weak run] result in
+        request.abandoned = run.abandoned.ids
+        run.source.exchange(request) { [weak self, weak run, request] result in
             guard let self, let run, run === self.run else { return }
             switch result {
             case .success(let page): take(page, after: request, run)
@@ -227,6 +229,7 @@ package final class OutboxReader {
         if let id = page.undeleted.min() {
             report(.delayed("row \(id) is published, but a lock, a rule or a trigger keeps it in the table"))
         }
+        guard run.abandoned.confirm(with: page) else { return backOff(run, because: .routine) }
         guard request.limit > 0 else { return backOff(run, because: .error("too many rows cannot be deleted")) }
         if !page.rows.isEmpty { run.schedule.noteRows(at: api.now) }
         if !run.lookAhead.isSkippingHeldRows { run.lag.note(page.rows, at: api.now) }
@@ -254,11 +257,16 @@ package final class OutboxReader {
         guard let run else { return }
         for (row, progress) in batch.rows where progress.isDone {
             run.schedule.noteFinishedRow()
-            run.deletions.add(row.key, waitsForStandby: settings.waitsForStandby)
+            if progress.isReportCut {
+                run.abandoned.add(row.key)
+                run.rows.forget(row.key)
+            } else {
+                run.deletions.add(row.key, waitsForStandby: settings.waitsForStandby)
+            }
             guard progress.count() else { continue }
             if let reason = progress.failure {
                 counts.failedRows += 1
-                report(.rowFailed(id: row.key.id, reason: reason))
+                report(.rowFailed(id: row.key.id, reason: reason + (progress.isReportCut ? "; it stays in the table" : "")))
             } else {
                 counts.rows += 1
             }

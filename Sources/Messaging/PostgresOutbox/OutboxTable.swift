@@ -36,6 +36,11 @@ package struct OutboxRow: Sendable {
         self.isTruncated = isTruncated
         self.ageMilliseconds = ageMilliseconds
     }
+
+    /// Whether `method` and `payload` are all that the table has, as text. A read cuts a method at 255 bytes.
+    var isWhole: Bool {
+        !isTruncated && key.isReadable && method.utf8.count < 255 && String(validating: payload, as: UTF8.self) != nil
+    }
 }
 
 /// One exchange with the table: delete some rows durably, and then read the first ones by ID.
@@ -43,6 +48,8 @@ package struct OutboxRequest: Sendable {
     package var deleting: [OutboxRowKey]
     /// The IDs of rows that are not to be read: they await deletion, or a `LookAhead` pass has held them back.
     package var skipping: [Int64]
+    /// The IDs of the `AbandonedRows`. They are not read either, and do not count for `OutboxPage.lowestID`.
+    package var abandoned: [Int64] = []
     /// The most rows to read.
     package var limit: Int
     /// The most bytes of payload to read, which does not apply to the first row.
@@ -61,8 +68,8 @@ package struct OutboxRequest: Sendable {
 package struct OutboxPage: Sendable {
     /// In the order of their IDs.
     package var rows: [OutboxRow]
-    /// The lowest ID of the whole table, skipped rows included, or nil if the table is empty. It comes from the same
-    /// snapshot as `rows`, which was taken after the deletions were durable.
+    /// The lowest ID of the table, with skipped rows but without abandoned ones, or nil if there is none. It comes from
+    /// the same snapshot as `rows`, which was taken after the deletions were durable.
     package var lowestID: Int64?
     package var columns: OutboxColumns?
     /// The rows that were to be deleted and are still there, usually because of a lock. They are not among `rows`.
@@ -71,6 +78,8 @@ package struct OutboxPage: Sendable {
     package var newVersions: [Int64: UInt64] = [:]
     /// The IDs of `OutboxRequest.deleting` that are still in use: by `undeleted` rows, rewritten ones or new ones.
     package var remainingIDs: Set<Int64> = []
+    /// The versions of the rows that had the IDs of `OutboxRequest.abandoned` after `rows` were read.
+    package var abandonedVersions: [Int64: UInt64] = [:]
     /// Some of the rows that were to be deleted were not found.
     package var hasMissedRows = false
     /// The database shows that another reader has just read the table.

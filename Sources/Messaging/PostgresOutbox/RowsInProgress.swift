@@ -55,6 +55,8 @@ struct RowsInProgress {
     /// (`OutboxReceipt`), and so recognizes the repeat. A step without a receipt would take effect twice.
     func repeatReceipts() { for entry in entries.values { entry.progress.repeatReceipts() } }
 
+    mutating func forget(_ key: OutboxRowKey) { entries[key.id] = nil }
+
     /// Forgets the rows that are gone from the table, given the `page` that was read after deleting `keys`.
     mutating func note(_ page: OutboxPage, afterDeleting keys: [OutboxRowKey]) {
         for key in keys where !page.remainingIDs.contains(key.id) { entries[key.id] = nil }

@@ -66,9 +66,9 @@ package struct OutboxExchanges {
     }
 
     /// Runs the statements of `OutboxSQL.exchange`, and tells their results apart by the number of columns. One column
-    /// is a row version that the deletion itself has written. Three describe an ID that the deletion has left in use.
-    /// Seven are the `facts` about the server and the table (`OutboxSQL.facts`). The rest is the page: first a head
-    /// with the table's lowest id, and then the rows.
+    /// is a row version that the deletion itself has written. Two describe an abandoned row, and three an ID that the
+    /// deletion has left in use. Seven are the `facts` about the server and the table (`OutboxSQL.facts`). The rest is
+    /// the page: first a head with the table's lowest id, and then the rows.
     private mutating func read(_ request: OutboxRequest, _ options: OutboxSQL.Options, _ connection: PostgresConnection)
         throws(OutboxFailure) -> OutboxPage
     {
@@ -79,6 +79,7 @@ package struct OutboxExchanges {
             func text(_ column: Int) -> String { String(cString: values[column]) }
             switch values.count {
             case 1: if let version = UInt64(text(0)) { ownVersions.insert(version) }
+            case 2: if let id = Int64(text(0)) { page.abandonedVersions[id] = UInt64(text(1)) ?? 0 }
             case 3:
                 guard let id = Int64(text(0)) else { return }
                 page.remainingIDs.insert(id)

@@ -204,17 +204,18 @@ package struct OutboxSQL: Sendable {
             """
     }
 
-    /// Deletes in one transaction, and reads in the next. There are up to four results:
+    /// Deletes in one transaction, and reads in the next. There are up to five results:
     /// 1. The `ownVersions` of the deletion.
     /// 2. The IDs to delete that are still in use, each with its row's `xmin`. If rows are isolated, each also says
     ///    whether its row is still the same.
     /// 3. The `page`.
-    /// 4. The `facts`.
+    /// 4. The abandoned IDs that are still in use, each with its row's version.
+    /// 5. The `facts`.
     func exchange(_ request: OutboxRequest, _ options: Options) -> String {
         let mark = "/* vencejo outbox \(OutboxSQL.hash(table)) reader "
         let ownMark = options.reader.map { "\(mark)\($0) */" } ?? ""
         var statements = [ownMark, OutboxSQL.begin]
-        var skipping = request.skipping
+        var skipping = request.skipping + request.abandoned
         if !request.deleting.isEmpty {
             let condition = matching(request.deleting, options)
             let hasID = "id = ANY (\(OutboxSQL.array(request.deleting.map(\.id))))"
@@ -238,6 +239,10 @@ package struct OutboxSQL: Sendable {
         let isWanted = "(t.id = ANY (\(OutboxSQL.array(skipping)))) IS NOT TRUE"
         if options.isolatesRows { statements.append(findUnreadable(request, where: isWanted)) }
         statements.append(page(request, where: isWanted, options))
+        if !request.abandoned.isEmpty {
+            let ids = OutboxSQL.array(request.abandoned)
+            statements.append("SELECT id, \(version(options)) FROM \(table) WHERE id = ANY (\(ids));")
+        }
         let hasOtherReader = """
             EXISTS (SELECT FROM pg_stat_activity
                 WHERE datname = current_database() AND query_start > now() - interval '5s'
@@ -345,7 +350,9 @@ package struct OutboxSQL: Sendable {
         return """
             WITH RECURSIVE "outbox.page"
                 (n, total, id, is_cut, digest, method, payload, age, created, is_readable, version) AS (
-                SELECT 0, 0::bigint, (SELECT id::bigint FROM \(table) AS t ORDER BY t.id LIMIT 1),
+                SELECT 0, 0::bigint, (
+                        SELECT id::bigint FROM \(table) AS t
+                        WHERE (t.id = ANY (\(OutboxSQL.array(request.abandoned)))) IS NOT TRUE ORDER BY t.id LIMIT 1),
                     false, ''::bytea, ''::bytea, ''::bytea, 0::bigint, 0::bigint, false, ''::text
                 UNION ALL
                 SELECT n + 1, total + length(next.payload), next.*

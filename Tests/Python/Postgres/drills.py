@@ -121,14 +121,18 @@ def bad_rows(shop: Shop) -> None:
         ("publish", {"channel": "orders", "data": "ñ" * 2_000_000}),
     ]
     shop.insert(*[row for n, each in enumerate(bad) for row in (each, ("publish", {"channel": "orders", "data": n}))])
-    shop.await_empty()
+    shop.await_left(13)
     same(messages(shop, "orders"), list(range(len(bad))))
     failed = sorted(messages(shop, FAILED), key=lambda each: each["id"])
     same([(each["id"], each["method"]) for each in failed], [(2 * n + 1, row[0]) for n, row in enumerate(bad)])
     assert all(each["reason"] for each in failed), [each["reason"] for each in failed]
-    same([json.loads(each["payload"]) for each in failed[:5]], [payload for _, payload in bad[:5]])
+    same([json.loads(each["payload"]) for each in failed[:-1]], [payload for _, payload in bad[:-1]])
     same([failed[0]["truncated"], failed[-1]["truncated"]], [False, True])
     until(lambda: metric(shop, "failed_rows_total") == len(bad), "the count of failed rows")
+    # The row that was too large to record is published once it is corrected.
+    shop.sql("""UPDATE vencejo_outbox SET payload = jsonb_set(payload, '{data}', '"corrected"')""")
+    shop.await_empty()
+    same(messages(shop, "orders"), [*range(len(bad)), "corrected"])
 
 
 def unreadable_row(shop: Shop) -> None:
@@ -138,7 +142,7 @@ def unreadable_row(shop: Shop) -> None:
         connection.execute("CREATE DATABASE shop TEMPLATE template0 ENCODING 'WIN1252'")
     shop.open()
     shop.sql("SELECT vencejo_publish('orders', to_jsonb(chr(n))) FROM unnest('{241,129,98}'::int[]) AS n")
-    shop.await_empty()
+    shop.await_left(2)
     same(messages(shop, "orders"), ["ñ", "b"])
     same([each["id"] for each in messages(shop, FAILED)], [2])
 
@@ -147,7 +151,7 @@ def oversized_row(shop: Shop) -> None:
     """The text of this payload would exceed 1 GB, because each control character takes six bytes."""
     shop.open()
     shop.sql("SELECT vencejo_publish('orders', to_jsonb(repeat(chr(1), n))) FROM unnest('{1,180000000,2}'::int[]) AS n")
-    until(lambda: not shop.waiting(), "the table to empty", 90)
+    shop.await_left(2, seconds=90)
     same(messages(shop, "orders"), ["\x01", "\x01\x01"])
     same([(each["id"], each["truncated"]) for each in messages(shop, FAILED)], [(2, True)])
 
@@ -212,8 +216,9 @@ def erased_failed_rows(shop: Shop) -> None:
     mention = {"channel": "desk"}
     large = {"a": "x" * 2_000_000} | mention
     shop.insert(*[("publish", {"channel": "other", "data": data, "x": 1}) for data in (mention, large)])
-    shop.await_empty()
-    same(sum(1 for row in messages(shop, FAILED) if row), 11)
+    until(lambda: sum(1 for row in messages(shop, FAILED) if row) == 11, "the failed rows")
+    shop.await_left(5, 6, 12, 14)
+    shop.sql("DELETE FROM vencejo_outbox")
     shop.run("vencejo", "erase", "--room", "desk", "--all")
     same([row["id"] for row in messages(shop, FAILED) if row], [2, 13, 14])
 
@@ -224,6 +229,8 @@ def erased_failed_rows(shop: Shop) -> None:
     shop.insert(("batch", {"commands": [commands[0], {"publish": misspelled}], "x": 1}))
     shop.insert(("batch", {"commands": [commands[0], {"publish": invalid | mention}]}))
     shop.insert(("broadcast", {"channels": [*map(str, range(17_000)), "desk"], "data": 1}))
+    shop.await_left(17)
+    shop.sql("DELETE FROM vencejo_outbox")
     shop.sql("ALTER TABLE vencejo_outbox ALTER payload TYPE text")
     shop.sql("""INSERT INTO vencejo_outbox VALUES (DEFAULT, 'publish', '{"channels":["other"],"data":x}')""")
     shop.await_empty()
@@ -248,7 +255,6 @@ def erased_invalid_edit(shop: Shop) -> None:
     for ordered in members, members[::-1]:
         shop.sql("INSERT INTO vencejo_outbox VALUES (DEFAULT, 'message_edit', %s::json)", json.dumps(dict(ordered)))
     until(lambda: len(messages(shop, FAILED)) == 5, "the failed rows")
-    shop.await_empty()
     shop.run("vencejo", "erase", "--room", "orders", "--offset", "1")
     same([row["id"] for row in messages(shop, FAILED) if row], [5])
 
@@ -263,7 +269,6 @@ def erased_invalid_edit(shop: Shop) -> None:
     command = {"method": "message_edit", "params": dict(members)}
     shop.insert(("message_edit", quoted), ("batch", {"commands": [command]}))
     until(lambda: len(messages(shop, FAILED)) == 8, "the invalid edits")
-    shop.await_empty()
     shop.run("vencejo", "erase", "--room", "orders", "--offset", "1")
     same([row["id"] for row in messages(shop, FAILED) if row and "xx" in row["payload"]], [])
 

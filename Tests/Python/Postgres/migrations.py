@@ -337,7 +337,7 @@ def advised_migration(shop: Shop) -> None:
 
 
 def failed_rows_in_a_migration(shop: Shop) -> None:
-    """Rows that are too large or too deep to have a fingerprint are recorded once, although the reader changes."""
+    """A row that is too deep for a fingerprint is recorded once. One that is too large stays, for each reader."""
     shop.open()
     shop.sql("ALTER TABLE vencejo_outbox ALTER payload TYPE json")
     allow_deletes = shop.refuse_deletes()
@@ -348,8 +348,8 @@ def failed_rows_in_a_migration(shop: Shop) -> None:
     shop.sql("ALTER TABLE vencejo_outbox ALTER payload TYPE jsonb")
     allow_deletes()
     shop.start()
-    shop.await_empty()
-    same(len(messages(shop, FAILED)), 2)
+    until(lambda: len(messages(shop, FAILED)) >= 3 and shop.waiting() == 1, "the next reader")
+    same([record["truncated"] for record in messages(shop, FAILED)], [True, False, True])
 
 
 def view(shop: Shop) -> None:

@@ -135,6 +135,14 @@ class Shop(Region):
         first = f"SELECT id, method, left(payload::text, 100) FROM {self.table} ORDER BY id LIMIT 3"
         until(lambda: not self.waiting(), lambda: f"{self.waiting()} rows to go, from {self.sql(first)}", seconds)
 
+    def await_left(self, *ids: int, seconds: float = 60) -> None:
+        """Waits until only these rows are in the table."""
+
+        def left() -> list[int]:
+            return [row[0] for row in self.sql(f"SELECT id FROM {self.table} ORDER BY id")]
+
+        until(lambda: left() == list(ids), lambda: f"only the rows {ids}, not {left()}", seconds)
+
     def await_messages(self, room: str, expected: list[Any]) -> None:
         until(lambda: len(messages(self, room)) >= len(expected), lambda: f"{expected}: {messages(self, room)}")
         same(messages(self, room), expected)

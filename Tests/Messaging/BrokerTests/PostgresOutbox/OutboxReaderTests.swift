@@ -124,8 +124,12 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
             func isNamed(_ row: OutboxRow) -> Bool { request.deleting.contains(row.key) }
             table.removeAll { isNamed($0) && !locked.contains($0.key.id) }
             let undeleted = Set(table.filter(isNamed).map(\.key.id))
-            let rows = table.filter { !request.skipping.contains($0.key.id) && !undeleted.contains($0.key.id) }
-            var page = OutboxPage(rows: Array(rows.prefix(request.limit)), lowestID: table.first?.key.id)
+            let waiting = table.filter { !request.abandoned.contains($0.key.id) }
+            let rows = waiting.filter { !request.skipping.contains($0.key.id) && !undeleted.contains($0.key.id) }
+            var page = OutboxPage(rows: Array(rows.prefix(request.limit)), lowestID: waiting.first?.key.id)
+            for row in table where request.abandoned.contains(row.key.id) {
+                page.abandonedVersions[row.key.id] = row.key.version
+            }
             page.undeleted = undeleted
             page.remainingIDs = Set(request.deleting.map(\.id)).intersection(table.map(\.key.id))
             page.hasOtherReader = hasOtherReader
@@ -285,17 +289,48 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         }
     }
 
-    @Test("a report has 16 KiB of its row and says if there was more, and the lag is the age of the oldest row")
+    @Test("a report has its whole row or says that it has not, and the lag is the age of the oldest row")
     func reports() throws {
         let scene = try OutboxScene(["a", "a", "bad", "bad", "bad"])
         let reader = scene.makeReader(seed: 1)
         scene.busyRoom = "a"
         scene.table[1].ageMilliseconds = 5000
-        for row in 2...3 { scene.table[row].payload = [UInt8](repeating: 120, count: 16_382 + row) }
+        for row in 2...3 { scene.table[row].payload = [UInt8](repeating: 120, count: 35_000 * row) }
         scene.table[4].isTruncated = true
         scene.run(reader, milliseconds: 510)
         expectSame([reader.figures.rows, reader.figures.failedRows, reader.figures.lag.milliseconds], [0, 3, 5500])
-        expectSame(scene.cluster.texts(in: "failed").map { $0.hasSuffix("true}") }, [false, true, true])
+        expectSame(scene.cluster.texts(in: "failed").map { $0.hasSuffix("true}") }, [false, false, true])
+        expectSame(scene.cluster.texts(in: "failed").map { $0.utf8.count { $0 == 120 } }, [70_000, 105_000, 0])
+    }
+
+    @Test(arguments: ["too large", "untranslatable", "not UTF-8"])
+    func `a failed row that cannot be reported whole stays in the table, and holds nothing up`(flaw: String) throws {
+        let scene = try OutboxScene(["bad", "a"])
+        switch flaw {
+        case "too large": scene.table[0].isTruncated = true
+        case "untranslatable": scene.table[0].key.isReadable = false
+        default: scene.table[0].payload = [0xff]
+        }
+        scene.run(scene.makeReader(seed: 1), milliseconds: 3000)
+        #expect(scene.table.map(\.key.id) == [1])
+        #expect(scene.cluster.texts(in: "a") == ["2"])
+        #expect(scene.cluster.texts(in: "failed").map { $0.hasSuffix("true}") } == [true])
+        let broker = scene.cluster.broker(1)
+        #expect(broker.partitionState(broker.partition(of: RoomName("a")))?.outboxReceiptCount == 0)
+    }
+
+    @Test func `a row that replaces an abandoned one is published in its order`() throws {
+        let scene = try OutboxScene(["a", "a"])
+        let later = scene.table.removeLast()
+        scene.table[0].isTruncated = true
+        let reader = scene.makeReader(seed: 1)
+        scene.run(reader, milliseconds: 1000)
+        scene.table[0].isTruncated = false
+        scene.rewriteFirstRow()
+        scene.table.append(later)
+        scene.run(reader, milliseconds: 1000)
+        #expect(scene.table.isEmpty)
+        #expect(scene.cluster.texts(in: "a") == ["1", "2"])
     }
 
     @Test("after a timeout, a partition gets one step, and twice as many after each batch that it answers")
@@ -413,18 +448,14 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         expectSame([reader.figures.rows, reader.figures.failedRows], [2, 1])
     }
 
-    /// Each case is the row's room, and whether its payload is too large before the migration.
-    @Test(arguments: [("a", false), ("a", true), ("busy", false)])
-    func `a row that a migration takes across the size limit is either published or reported`(
-        room: String,
-        isTooLarge: Bool
-    ) throws {
+    @Test(arguments: ["a", "busy"])
+    func `a row that a migration takes beyond the size limit is either published or reported`(room: String) throws {
         let scene = try OutboxScene([room])
         scene.table[0].creation = OutboxCreation(microseconds: 1, columns: .init(table: 1, types: 1, revision: 1))
         scene.busyRoom = "busy"
         scene.locked = [1]
         let reader = scene.makeReader(seed: 1)
-        for isCut in [isTooLarge, !isTooLarge] {
+        for isCut in [false, true] {
             scene.table[0].isTruncated = isCut
             scene.table[0].key.digest[0] += 1
             scene.table[0].creation?.fingerprint = isCut ? nil : 7
@@ -432,8 +463,8 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
             scene.run(reader, milliseconds: 2000)
             scene.locked = []
         }
-        #expect(scene.table.isEmpty)
-        let published: UInt64 = room == "a" && !isTooLarge ? 1 : 0
+        #expect(scene.table.isEmpty == (room == "a"))
+        let published: UInt64 = room == "a" ? 1 : 0
         expectSame([reader.figures.rows, reader.figures.failedRows], [published, 1 - published])
         #expect(scene.cluster.texts(in: "a").count + scene.cluster.texts(in: "failed").count == 1)
     }
