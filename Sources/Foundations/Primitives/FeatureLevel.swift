@@ -175,4 +175,8 @@ package enum FeatureLevel {
 
     /// A cluster that was restored as a copy contacts no other system until it is activated.
     @inlinable package static var isolatedCopies: UInt16 { 7 }
+    /// Rooms keep idempotency keys for their whole window, and refuse new ones beyond a limit in bytes.
+    @inlinable package static var idempotencyMemory: UInt16 { 7 }
+    /// The limits of scripts are in the log, and relays wait for an owner that is busy with a slow command.
+    @inlinable package static var longScripts: UInt16 { 7 }
 }

@@ -214,11 +214,15 @@ package struct BrokerSettings: Sendable {
     package var listedSubscriptions = 65_536
     /// See `ReplicaReads`. Zero: the owner answers all reads.
     package var replicaReadLag = Interval.zero
+    /// Counts the turns in which any shard has delivered messages to its clients. Nil if the shard is on its own.
+    package var nodeDeliveries: (any BoundedCount)?
     /// When a write to keys is answered.
     package var keyAck = KeyAck.quorum
     /// The memory limit for keys that this node's file asks for.
     package var keyMemory = MemoryLimit()
     package var keyCategories = KeyCategories()
+    package var scriptInstructions = Keyspace.initialScriptInstructions
+    package var idempotencyLimit = PartitionState.initialIdempotencyLimit
     /// A command on keys that visits this many elements runs on another thread. That many take a few milliseconds.
     package var slowElements = 20_000
     /// False for a node that only shows what a backup contains. Its scheduled messages and its tables stay as they are.
@@ -274,6 +278,8 @@ extension BrokerSettings {
             keyMemory: keyMemory,
             keyCategories: keyCategories,
             answersKeysEarly: keyAck == .owner,
+            idempotencyLimit: idempotencyLimit,
+            scriptInstructions: scriptInstructions,
             digests: digests
         )
     }
@@ -302,8 +308,12 @@ extension BrokerSettings {
             guard let snapshot else { return .keys(KeyPartition(partition: partition, share: share)) }
             return .keys(try KeyPartition(partition: partition, snapshot: snapshot, share: share))
         }
-        let tail = tailBytesPerPartition
-        guard let snapshot else { return .rooms(PartitionState(partition: partition, tailBytesMax: tail)) }
-        return .rooms(try PartitionState(partition: partition, snapshot: snapshot, tailBytesMax: tail))
+        let (tail, secret) = (tailBytesPerPartition, SplitMix64.mix(~seed &+ 1))
+        guard let snapshot else {
+            return .rooms(PartitionState(partition: partition, tailBytesMax: tail, hashSeed: secret))
+        }
+        return .rooms(
+            try PartitionState(partition: partition, snapshot: snapshot, tailBytesMax: tail, hashSeed: secret)
+        )
     }
 }

@@ -52,6 +52,8 @@ final class ShardContext {
     let agenda = TurnAgenda()
     var counters = BrokerCounters()
     var busyNames: BusyNames
+    /// The turns in which the node has delivered messages to its clients. Counted only for `ReplicaReads`.
+    var deliveries: ShardCount
     var hold = BackupHold()
     var transferLimit: TransferRateLimit
     let mirrors = ActiveMirrors()
@@ -95,6 +97,7 @@ final class ShardContext {
         hub.follow(featureLevel: settings.agreedFeatureLevel)
         random = Xoshiro256(seed: settings.seed)
         run = settings.run ?? RunID(SplitMix64.mix(settings.seed))
+        deliveries = ShardCount(partOf: settings.nodeDeliveries)
         busyNames = BusyNames(seed: ~settings.seed)
         // Older members do not understand such votes.
         doubt = settings.agreedFeatureLevel >= FeatureLevel.doubtfulVotes ? settings.doubt : .none

@@ -1,6 +1,6 @@
 import Primitives
 
-/// Keeps a relay and an owner in step while the ownership begins or is handed over. Since feature level 6.
+/// Keeps a relay and an owner in step while the ownership begins, is handed over or is busy. Since feature level 6.
 package enum RelaySignal: Equatable, Sendable {
     /// To the owner: the relay has sent all its registrations, such as its subscriptions. Answers the owner's
     /// `RollCall`, and names the run of the relay's node.
@@ -14,6 +14,11 @@ package enum RelaySignal: Equatable, Sendable {
     case paused(round: UInt64)
     /// To a relay that has registered: start or continue sending. Not sent during a roll call or a handover.
     case resume
+    /// To a relay: a slow command holds up the partition, so answers are late but will come. It is repeated every
+    /// `busyInterval`. Since feature level 7.
+    case busy
+
+    package static let busyInterval = Interval.seconds(1)
 
     func encode(into writer: inout ByteWriter) {
         switch self {
@@ -21,6 +26,7 @@ package enum RelaySignal: Equatable, Sendable {
         case .pause(let round): writer.writeVarints(1, round)
         case .paused(let round): writer.writeVarints(2, round)
         case .resume: writer.writeVarint(3)
+        case .busy: writer.writeVarint(4)
         }
     }
 
@@ -30,6 +36,7 @@ package enum RelaySignal: Equatable, Sendable {
         case 1: self = .pause(round: try reader.readVarint())
         case 2: self = .paused(round: try reader.readVarint())
         case 3: self = .resume
+        case 4: self = .busy
         case let other: throw .unknown(field: "relay signal", value: other)
         }
     }

@@ -12,6 +12,10 @@ package struct SharedSettings: Equatable, Sendable {
     package var keyCategories: KeyCategories
     /// The owner of keys answers writes before a majority has them (`keys.ack`).
     package var answersKeysEarly: Bool
+    /// See `PartitionState.idempotencyLimit`.
+    package var idempotencyLimit: Int
+    /// See `Keyspace.scriptInstructions`.
+    package var scriptInstructions: Int
     /// Digests, by name, of settings that each node takes from its own file but that should still be equal. They are
     /// only compared.
     package var digests: [String: UInt64]
@@ -24,6 +28,8 @@ package struct SharedSettings: Equatable, Sendable {
         keyMemory: MemoryLimit = MemoryLimit(),
         keyCategories: KeyCategories = KeyCategories(),
         answersKeysEarly: Bool = false,
+        idempotencyLimit: Int = PartitionState.initialIdempotencyLimit,
+        scriptInstructions: Int = Keyspace.initialScriptInstructions,
         digests: [String: UInt64] = [:]
     ) {
         self.namespaces = namespaces
@@ -31,6 +37,8 @@ package struct SharedSettings: Equatable, Sendable {
         self.keyMemory = keyMemory
         self.keyCategories = keyCategories
         self.answersKeysEarly = answersKeysEarly
+        self.idempotencyLimit = idempotencyLimit
+        self.scriptInstructions = scriptInstructions
         self.digests = digests
     }
 
@@ -41,6 +49,8 @@ package struct SharedSettings: Equatable, Sendable {
         var limited = self
         limited.keyCategories = keyCategories.limited(to: level)
         limited.namespaces = namespaces.limited(to: level)
+        if level < FeatureLevel.idempotencyMemory { limited.idempotencyLimit = PartitionState.initialIdempotencyLimit }
+        if level < FeatureLevel.longScripts { limited.scriptInstructions = Keyspace.initialScriptInstructions }
         return limited
     }
 
@@ -59,6 +69,8 @@ package struct SharedSettings: Equatable, Sendable {
         vote(\.keyMemory)
         vote(\.keyCategories)
         vote(\.answersKeysEarly)
+        vote(\.idempotencyLimit)
+        vote(\.scriptInstructions)
         for name in Set(proposals.flatMap(\.digests.keys)).union(digests.keys) {
             if let digest = SharedSettings.majority(of: proposals, members, { $0.digests[name] }) {
                 agreed.digests[name] = digest
@@ -94,11 +106,25 @@ package struct SharedSettings: Equatable, Sendable {
         case keyCategories = 4
         case answersKeysEarly = 5
         case digests = 6
+        // Since feature level 7.
+        case idempotencyLimit = 7
+        case scriptInstructions = 8
+    }
+
+    /// The later rows are left out while they have the values with which a partition begins.
+    private var rows: [Row] {
+        Row.allCases.filter { row in
+            switch row {
+            case .idempotencyLimit: idempotencyLimit != PartitionState.initialIdempotencyLimit
+            case .scriptInstructions: scriptInstructions != Keyspace.initialScriptInstructions
+            default: true
+            }
+        }
     }
 
     package func encode(into writer: inout ByteWriter) {
-        writer.writeVarint(UInt64(Row.allCases.count))
-        for row in Row.allCases {
+        writer.writeVarint(UInt64(rows.count))
+        for row in rows {
             writer.write(row.rawValue)
             switch row {
             case .namespaces: namespaces.encode(into: &writer)
@@ -106,6 +132,8 @@ package struct SharedSettings: Equatable, Sendable {
             case .keyMemory: keyMemory.encode(into: &writer)
             case .keyCategories: keyCategories.encode(into: &writer)
             case .answersKeysEarly: writer.write(UInt8(answersKeysEarly ? 1 : 0))
+            case .idempotencyLimit: writer.writeVarint(UInt64(idempotencyLimit))
+            case .scriptInstructions: writer.writeVarint(UInt64(scriptInstructions))
             case .digests:
                 writer.writeVarint(UInt64(digests.count))
                 for (name, digest) in digests.sorted(by: { $0.key < $1.key }) {
@@ -126,6 +154,8 @@ package struct SharedSettings: Equatable, Sendable {
             case .keyMemory: keyMemory = try MemoryLimit(from: &reader)
             case .keyCategories: keyCategories = try KeyCategories(from: &reader)
             case .answersKeysEarly: answersKeysEarly = try reader.readByte() != 0
+            case .idempotencyLimit: idempotencyLimit = try reader.readCount(limit: .max, "idempotency limit")
+            case .scriptInstructions: scriptInstructions = try Keyspace.readScriptInstructions(&reader)
             case .digests:
                 for _ in 0..<(try reader.readCount(limit: SharedSettings.digestsMax, "digests")) {
                     let name = try reader.readString(limit: 255, "setting")

@@ -21,7 +21,7 @@ package struct OutboxRefusal: Error, Sendable {
         self.reason = reason
         delay = OutboxDelay(reason: reason)
         switch cause {
-        case .refused(.deferred)?: self.isTemporary = true
+        case .refused(.deferred)?, .refused(.idempotencyFull)?: self.isTemporary = true
         // The partition has a receipt of this outcome, and would repeat it.
         case .refused?: self.isTemporary = false
         default: self.isTemporary = isTemporary

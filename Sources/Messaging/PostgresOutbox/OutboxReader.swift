@@ -266,7 +266,9 @@ package final class OutboxReader {
             guard progress.count() else { continue }
             if let reason = progress.failure {
                 counts.failedRows += 1
-                report(.rowFailed(id: row.key.id, reason: reason + (progress.isReportCut ? "; it stays in the table" : "")))
+                report(
+                    .rowFailed(id: row.key.id, reason: reason + (progress.isReportCut ? "; it stays in the table" : ""))
+                )
             } else {
                 counts.rows += 1
             }

@@ -12,6 +12,8 @@ package struct NodeUsage: Sendable {
     package let syncs = AtomicCount()
     /// The number of shards that are comparing replicas. They share one rate limit (`BrokerSettings.comparisonRate`).
     package let comparers = AtomicCount()
+    /// See `BrokerSettings.nodeDeliveries`.
+    package let deliveries = AtomicCount()
     /// The token bucket for `limits.upgrades_per_second`. It counts WebSocket upgrades, and the requests that open a
     /// session on `/sse` or a fallback transport.
     package let upgrades: any NodeBucket = LockedBucket()

@@ -45,7 +45,6 @@ extension NamespaceTable {
             limits: RoomLimits(
                 roomsPerPartition: configuration.limits.roomsPerPartition,
                 producersPerRoom: configuration.limits.producersPerRoom,
-                keysPerRoom: configuration.limits.idempotencyEntries,
                 keyWindow: configuration.limits.idempotencyWindow.milliseconds
             )
         )
@@ -190,6 +189,8 @@ extension BrokerSettings {
         let shared = shared ?? SharedSettings(configuration)
         keyMemory = shared.keyMemory
         keyCategories = shared.keyCategories
+        scriptInstructions = shared.scriptInstructions
+        idempotencyLimit = shared.idempotencyLimit
         digests = shared.digests
     }
 }

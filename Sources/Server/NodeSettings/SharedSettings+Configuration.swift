@@ -29,6 +29,8 @@ extension SharedSettings {
                 }
             ),
             answersKeysEarly: keys.ack == .owner,
+            idempotencyLimit: configuration.limits.idempotencyMemory,
+            scriptInstructions: keys.scriptInstructions,
             digests: SharedSettings.digests(configuration)
         )
     }
@@ -64,10 +66,13 @@ extension SharedSettings {
         compare("keys.max_memory", keyMemory.bytes, agreed.keyMemory.bytes) { SharedSettings.size(UInt64($0)) }
         compare("keys.max_memory_policy", keyMemory.policy, agreed.keyMemory.policy) { SettingText.quote($0.rawValue) }
         compare("keys.ack", answersKeysEarly, agreed.answersKeysEarly) { $0 ? "\"owner\"" : "\"quorum\"" }
+        compare("keys.script_instructions", scriptInstructions, agreed.scriptInstructions) { "\($0)" }
         let (limits, others) = (namespaces.limits, agreed.namespaces.limits)
         compare("limits.rooms_per_partition", limits.roomsPerPartition, others.roomsPerPartition) { "\($0)" }
         compare("limits.producers_per_room", limits.producersPerRoom, others.producersPerRoom) { "\($0)" }
-        compare("limits.idempotency_entries", limits.keysPerRoom, others.keysPerRoom) { "\($0)" }
+        compare("limits.idempotency_memory", UInt64(idempotencyLimit), UInt64(agreed.idempotencyLimit)) {
+            SharedSettings.size($0)
+        }
         compare("limits.idempotency_window", limits.keyWindow, others.keyWindow, SharedSettings.duration)
 
         pair(namespaces.policies, agreed.namespaces.policies, \.prefix) { prefix, own, other in

@@ -433,6 +433,7 @@ struct RoomRestore: Sendable {
                 case .fenced: reasons.append("another restore is writing to it")
                 case .limitReached: reasons.append("its partition has too many rooms, or the room too many producers")
                 case .scheduleFull: reasons.append("its partition has too many scheduled messages")
+                case .idempotencyFull: reasons.append("its partition has reached limits.idempotency_memory")
                 case .changeRefused: reasons.append("it is editable, and a message looks like a change")
                 case .tableFull: reasons.append("its table is full: see max_keys")
                 default: reasons.append("it has changed meanwhile: run the command again")

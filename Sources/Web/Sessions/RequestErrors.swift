@@ -100,6 +100,13 @@ extension PublishOutcome {
                 message: "limit reached: max_keys of the room, or \(KeyedTable.bytesMax >> 20) MiB of tables per "
                     + "partition; remove some keys"
             )
+        case .idempotencyFull:
+            ClientError(
+                code: 111,
+                message: "too many idempotency keys in the room's partition; nothing was done. Retry later, or raise "
+                    + "limits.idempotency_memory",
+                isTemporary: true
+            )
         case .changeRefused(let reason, let number): reason.clientError(number)
         case .deferred(let reason): ClientError(code: 100, message: reason.text, isTemporary: true)
         case .ambiguousRow, .migratedRow:

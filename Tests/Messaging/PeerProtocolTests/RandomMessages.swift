@@ -118,9 +118,9 @@ struct RandomMessages {
         case 62: return .recordsReply(token: number(), revision: number())
         case 60:
             let signals: [RelaySignal] = [
-                .registered(RunID(random.next())), .pause(round: number()), .paused(round: number()), .resume,
+                .registered(RunID(random.next())), .pause(round: number()), .paused(round: number()), .resume, .busy,
             ]
-            return .signal(partition(), signals[Int(random.below(4))])
+            return .signal(partition(), signals[Int(random.below(5))])
         case 43: return .trackKeys(partition(), isOn: flip())
         case 44:
             var changes = flip() ? KeyChanges.everything : KeyChanges()
@@ -250,6 +250,8 @@ struct RandomMessages {
                 list(9) { KeyCategory(name: "c", prefix: $0.bytes(20), timeToLive: 1, maxTimeToLive: 2, spread: 3) }
             ),
             answersKeysEarly: flip(),
+            idempotencyLimit: flip() ? PartitionState.initialIdempotencyLimit : Int(random.below(1 << 30)),
+            scriptInstructions: flip() ? Keyspace.initialScriptInstructions : Int(random.below(1 << 34)),
             digests: ["a.b": number()]
         )
     }
@@ -420,7 +422,7 @@ struct RandomMessages {
             .appended(at), .duplicate(at), .duplicateUnknownOffset, .sequenceGap(expected: number()),
             .fenced(currentGeneration: number()), .unknownProducer, .limitReached, .scheduled(number()), .scheduleFull,
             .tooManyRoomsOfUser, .deferred(.fenced), .copied(applied: at.epoch, byStandby: at.offset),
-            .removed(number()), .changeRefused(.wrongVersion, number: at.offset),
-        ][Int(random.below(14))]
+            .removed(number()), .changeRefused(.wrongVersion, number: at.offset), .idempotencyFull,
+        ][Int(random.below(15))]
     }
 }

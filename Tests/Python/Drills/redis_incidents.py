@@ -46,7 +46,7 @@ def use_a_module(lab: Lab) -> None:
 
 @drill("RedisCommandsSlow", "reasons: eval", also=["RedisCommandsFailing"])
 def run_a_long_script(lab: Lab) -> None:
-    lab.cluster()
+    lab.cluster(settings={"keys.script_instructions": 100_000_000})
     connection = redis(lab, "PING")
     lab.every(8, lambda: redis(lab, 'EVAL "while true do end" 0', connection=connection))
 

@@ -110,6 +110,10 @@ struct Swarm {
         broker.foldedBytesPerPartition = [0, 400, 3000, 1 << 20][Int(SplitMix64.mix(scenario.seed &+ 7) % 4)]
         // With one chunk in flight, slow links or disks would need minutes for a snapshot in tiny chunks.
         if latency + syncTime > .milliseconds(3) { broker.snapshotChunkBytes = max(broker.snapshotChunkBytes, 1000) }
+        // No run reaches these limits, but owners have to write them to their logs, and replicas have to keep them.
+        if SplitMix64.mix(scenario.seed &+ 9).isMultiple(of: 2) {
+            (broker.idempotencyLimit, broker.scriptInstructions) = (64 << 20, 50_000_000)
+        }
         drawKeys(&random, scenario)
         if scenario.has(.standby) { drawRegion(&random, primary) }
         if scenario.has(.lifecycle) { broker.lifecycleRoom = LifecycleCheck.room }

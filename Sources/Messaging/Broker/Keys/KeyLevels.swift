@@ -65,10 +65,14 @@ struct KeyLevels {
         let categories = context.shared.keyCategories.limited(to: level)
         let isNewLimit = limit != owner.state.memoryLimit && limit.policy.level <= level
         let areNewCategories = level >= FeatureLevel.keyCategories && categories != owner.state.keyspace.categories
-        guard isNewLimit || areNewCategories else { return nil }
+        let instructions = context.shared.scriptInstructions
+        let isNewScriptLimit =
+            level >= FeatureLevel.longScripts && instructions != owner.state.keyspace.scriptInstructions
+        guard isNewLimit || areNewCategories || isNewScriptLimit else { return nil }
         return {
             if isNewLimit { $0.memoryLimit(limit) }
             if areNewCategories { $0.categories(categories) }
+            if isNewScriptLimit { $0.scriptInstructions(instructions) }
         }
     }
 

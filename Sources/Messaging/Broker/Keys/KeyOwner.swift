@@ -53,6 +53,7 @@ final class KeyOwner: Owner {
     private var isExpiring = false
     /// When to look for the blocked commands of ended runs next.
     private var nextRunCheck = Instant.zero
+    private var lastBusySignal = Instant.zero
     /// The nodes whose clients cache keys.
     private var trackers: [NodeID] = []
     /// The effects of the last applied entries.
@@ -438,6 +439,7 @@ final class KeyOwner: Owner {
         reads.timeOutOverdue()
         longReplies.expire(at: now)
         guard isServing else { return }
+        signalIfBusy()
         release(publisher.takeOverdue(at: now))
         neededForwarder()?.tick()
         guard acceptsWrites else { return }
@@ -485,6 +487,16 @@ final class KeyOwner: Owner {
     }
 
     // MARK: Slow commands
+
+    /// An owner that has lost its majority stops serving, and with that stops keeping the relays waiting.
+    private func signalIfBusy() {
+        guard let since = slow.busySince, now - max(since, lastBusySignal) >= RelaySignal.busyInterval,
+            context.featureLevel >= FeatureLevel.longScripts
+        else { return }
+        lastBusySignal = now
+        signal(.busy, to: context.settings.node)
+        for peer in context.peers where peer.isUp && !context.isStranger(peer.id) { signal(.busy, to: peer.id) }
+    }
 
     /// Must not be called while a slow command runs: estimating a script needs the interpreter that the command may be
     /// using.

@@ -298,6 +298,8 @@ final class KeyRelay: Relay {
     }
 
     private func reportTracking() {
+        // No invalidation will come for the writes that the owner has applied so far.
+        replicaReads?.requireNewRound()
         if let owner { context.send(.trackKeys(partition, isOn: isTracking), to: owner) }
     }
 

@@ -11,6 +11,9 @@ import Raft
 ///
 /// Whatever else the owner sends to this node, such as the reply to a write, may reveal a state that the replica lacks.
 /// No client of this node may see an older state afterwards, so reads then wait for a new round.
+///
+/// So may a message in any room, because its sender may have written a key first. Its receiver may read over another
+/// connection, on another shard. Reads therefore also wait for a new round once any shard has delivered a message.
 final class ReplicaReads {
     private struct Read {
         let batch: ArraySlice<UInt8>
@@ -48,6 +51,8 @@ final class ReplicaReads {
     /// behind it, and must not answer until it has caught up.
     private var newestSeenIndex: LogIndex = 0
     private var pausedUntil = Instant.zero
+    /// The node's `ShardContext.deliveries` that the rounds have taken into account.
+    private var deliveries = 0
 
     init(_ relay: KeyRelay, _ context: ShardContext) {
         self.relay = relay
@@ -70,6 +75,7 @@ final class ReplicaReads {
 
     /// Runs a batch of reads on the replica and returns its outcome, or nil if the replica cannot answer at once.
     func runInline(_ batch: ArraySlice<UInt8>) -> KeyOutcome? {
+        noteDeliveries()
         guard let upToDateAt, context.now - upToDateAt < lag, let keys else { return nil }
         // Once half of the permitted lag has passed, schedule `flush` to start the next round.
         if rounds.isEmpty, (context.now - upToDateAt) * 2 > lag { relay.scheduleWork() }
@@ -122,6 +128,7 @@ final class ReplicaReads {
     /// Starts a round if reads are waiting for one. Also starts one when half of the permitted lag has passed since the
     /// last round, so that the replica can go on serving reads without a pause.
     func flush() {
+        noteDeliveries()
         let isDue = rounds.isEmpty && upToDateAt.map { (context.now - $0) * 2 > lag } == true
         guard !unasked.isEmpty || isDue else { return }
         lastRound += 1
@@ -163,6 +170,22 @@ final class ReplicaReads {
     func requireNewRound() {
         upToDateAt = nil
         for row in rounds.indices { rounds[row].isLatest = false }
+    }
+
+    /// Whether a client may conclude from the directive that a write has happened. A subscriber concludes from its
+    /// confirmation that the writes whose messages it will not get have happened.
+    static func mayFollowWrite(_ directive: EdgeDirective) -> Bool {
+        switch directive {
+        case .broadcast, .publications, .patternMessage, .history, .gap, .dropped, .keysChanged, .served: true
+        case .subscribed, .patternSubscribed: true
+        case .published, .received, .keys, .channels, .resubscribe, .stranded: false
+        case .presenceChanged, .presenceAnswered, .roster: false
+        }
+    }
+
+    private func noteDeliveries() {
+        let count = context.deliveries.ofNode
+        if exchange(&deliveries, with: count) != count { requireNewRound() }
     }
 
     /// Forwards the waiting reads to the owner, and forgets all log indices: after a recovery or a promotion, they may

@@ -26,6 +26,14 @@ struct SlowLane {
 
     var isBusy: Bool { if case .idle = state { false } else { true } }
 
+    /// When the command that runs has begun.
+    var busySince: Instant? {
+        switch state {
+        case .idle: nil
+        case .running(let command), .outdated(let command): command.began
+        }
+    }
+
     func isRunning(_ command: SlowCommand) -> Bool {
         switch state {
         case .idle: false

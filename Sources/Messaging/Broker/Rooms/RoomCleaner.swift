@@ -36,7 +36,7 @@ final class RoomCleaner {
     /// writes no needless entries. Only a partition with the format of version 0.1.0 gets the command regardless.
     ///
     /// Rounds of expiry begin at least `BrokerSettings.housekeeping` apart, or one Raft tick in a partition that is
-    /// near its limit of rooms.
+    /// near its limit of rooms, or refuses idempotency keys.
     ///
     /// The command also makes the partition forget relays that have long been silent. It is therefore also due when it
     /// is time to look for such relays.
@@ -47,7 +47,9 @@ final class RoomCleaner {
             if owner.withState({ $0.remembersRelays }), owner.isRelayCheckDue { return true }
             return owner.withState { $0.format < PartitionFormat.deletion || $0.isHousekeepingDue(at: time) }
         }
-        guard since >= context.settings.raftTick, owner.withState({ $0.isCrowded }) else { return false }
+        guard since >= context.settings.raftTick, owner.withState({ $0.isCrowded || $0.isFullOfKeys }) else {
+            return false
+        }
         let time = owner.timeOfEntry()
         return owner.withState { $0.isExpiryDue(at: time) }
     }

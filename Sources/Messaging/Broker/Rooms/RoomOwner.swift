@@ -40,6 +40,8 @@ final class RoomOwner: Owner {
     private var adopting: UInt8 = 0
     /// The namespaces that this owner last wrote to the log.
     private var configured: NamespaceTable?
+    /// The limit for idempotency keys that this owner has last written to the log.
+    private var writtenKeyLimit: Int?
     /// When to look for expired data next.
     private var nextMaintenance = Instant.zero
     /// Questions about subscribers that wait for the roll call.
@@ -147,6 +149,7 @@ final class RoomOwner: Owner {
         intake.stop()
         adopting = 0
         configured = nil
+        writtenKeyLimit = nil
         state.forgetReleases()
     }
 
@@ -584,8 +587,18 @@ final class RoomOwner: Owner {
             gather { $0.adopt(format: newest) }
             return
         }
+        updateIdempotencyLimit()
         cleaner.deleteRoomsIfDue(isPressing: isCrowded)
         sweeper.tick()
+    }
+
+    private func updateIdempotencyLimit() {
+        let wanted = context.shared.idempotencyLimit
+        guard withState({ $0.keepsAllKeys }), wanted != writtenKeyLimit ?? withState({ $0.idempotencyLimit }) else {
+            return
+        }
+        writtenKeyLimit = wanted
+        gather { $0.idempotencyLimit(wanted) }
     }
 }
 

@@ -211,7 +211,7 @@ final class RoomRelay: Relay {
                 answer = .failure(.refused(.changeRefused(.expiredOrUnfolded)))
             } else {
                 // The command was refused because of a limit, or because of earlier commands of its producer.
-                if [.limitReached, .tableFull, .tooManyRoomsOfUser].contains(result.outcome) {
+                if [.limitReached, .tableFull, .tooManyRoomsOfUser, .idempotencyFull].contains(result.outcome) {
                     context.counters.publishesRefused += 1
                 }
                 answer = .failure(.refused(result.outcome))

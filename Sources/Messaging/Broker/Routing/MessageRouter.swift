@@ -184,6 +184,7 @@ final class MessageRouter {
             owner.receive(signal, from: node)
         case .pause(let round): context.relays[partition]?.pause(round: round, by: node)
         case .resume: context.relays[partition]?.resume(by: node)
+        case .busy: context.relays[partition]?.noteBusy(node)
         }
     }
 

@@ -179,7 +179,7 @@ class Owner {
             handover?.notePaused(node, round: round)
             // This node's relay answers within the call that asks it.
             if node != context.settings.node { advanceHandover() }
-        case .pause, .resume: assertionFailure("this signal is for a relay")
+        case .pause, .resume, .busy: assertionFailure("this signal is for a relay")
         }
     }
 

@@ -44,6 +44,8 @@ class Relay {
     private final var charged = InFlight.Amount()
     /// Until then, the owner wants no commands or messages, unless it says otherwise first. See `RelaySignal`.
     private final var pausedUntil: Instant?
+    /// Until then, the owner counts as busy with a slow command, and no command times out.
+    private final var busyUntil = Instant.zero
     /// True if the owner knows this run.
     private final var hasReported = false
     /// True if the relay is on this turn's agenda.
@@ -134,6 +136,11 @@ class Relay {
         if hasUnsent { scheduleWork() }
     }
 
+    /// A timeout would leave a command's outcome unknown. Its client might then repeat a script that is still running.
+    final func noteBusy(_ node: NodeID) {
+        if owner == node { busyUntil = now + RelaySignal.busyInterval * 3 }
+    }
+
     /// True if a command or message may go to the owner now, and would overtake no held message.
     final var isClear: Bool { pausedUntil == nil && held.isEmpty }
 
@@ -179,6 +186,7 @@ class Relay {
             }
             if hasUnsent { scheduleWork() }
         }
+        guard now >= busyUntil else { return }
         for command in stream.takeOverdue(at: now) { fail(command, .timeout) }
     }
 

@@ -73,6 +73,9 @@ final class TurnRunner {
         appends.submit()
         // Passes on the hub's output for client connections, such as replies and messages to deliver.
         guard hub.hasDirectives else { return }
+        if context.settings.replicaReadLag > .zero, hub.directives.contains(where: ReplicaReads.mayFollowWrite) {
+            context.deliveries.set(to: context.deliveries.ofShard + 1)
+        }
         if context.output.edge.isEmpty {
             swap(&context.output.edge, &hub.directives)
         } else {

@@ -46,10 +46,10 @@ final class SnapshotSaver {
     private var savesIndex: Bool { context.featureLevel >= FeatureLevel.roomIndex }
 
     private var keyBytes: Int? { replica.keyOwner?.withState { $0.keyspace.keyBytes } }
-    /// A snapshot of rooms contains their tables, and their scheduled and folded messages, too.
+    /// A snapshot of rooms contains their tables, their scheduled and folded messages, and their idempotency keys.
     private var roomBytes: Int {
         replica.roomOwner?.withState { state -> Int in
-            state.tableBytes + state.scheduledBytes + state.foldedBytes + state.roomCount * 64
+            state.tableBytes + state.scheduledBytes + state.foldedBytes + state.idempotencyBytes + state.roomCount * 64
         } ?? 0
     }
 

@@ -3,6 +3,8 @@ enum RemovedSettings {
     /// By key path: what the setting turned on.
     private static let behaviours = [
         "auth.refresh_leaves_channels": "a client always leaves the rooms that its refreshed token no longer names",
+        "limits.idempotency_entries": "a room keeps each idempotency key for its whole window, and "
+            + "limits.idempotency_memory bounds their memory",
         "resp.split_key_events": "on cluster_port, a node always sends the events of only those keys that it serves",
         // Only ever a variable.
         "aws.strict": "addressing_style and ignore_configured_endpoint_urls always take effect, and "

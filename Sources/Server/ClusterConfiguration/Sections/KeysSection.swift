@@ -10,6 +10,7 @@ extension ClusterConfiguration {
         package var maxMemoryPolicy = Eviction.noeviction
         package var waiterLease = Interval.seconds(5)
         package var replicaReadLag = Interval.zero
+        package var scriptInstructions = 1_000_000_000
 
         package init() {}
 
@@ -107,6 +108,15 @@ extension ClusterConfiguration.Keys {
             What happens at `max_memory`. `noeviction` rejects writes that need memory. The others evict the keys that \
             are least recently used (`lru`), least frequently used (`lfu`), `random` or closest to expiry (`ttl`), \
             from all keys (`allkeys`) or from those with a time to live (`volatile`). Rooms are never evicted.
+            """
+        ),
+        .integer(
+            "script_instructions",
+            \.scriptInstructions,
+            1_000_000...20_000_000_000,
+            """
+            Instructions after which a Lua script or function fails. A script may use 128 MiB of memory per billion, \
+            and at least 128 MiB. BullMQ's `drain()` needs about 1.5 billion for a million jobs.
             """
         ),
         .duration(

@@ -43,7 +43,7 @@ extension ClusterConfiguration {
         package var overloadDelay = Interval.zero
         package var producersPerRoom = 1024
         package var idempotencyWindow = Interval.seconds(300)
-        package var idempotencyEntries = 10_000
+        package var idempotencyMemory = 256 << 20
 
         package init() {}
     }
@@ -319,11 +319,14 @@ extension ClusterConfiguration.Limits {
             .seconds(1)...(.seconds(7 * 86400)),
             "How long a room remembers an idempotency key, so that a retried publish takes effect only once."
         ),
-        .integer(
-            "idempotency_entries",
-            \.idempotencyEntries,
-            1...10_000_000,
-            "Maximum idempotency keys that each room remembers."
+        .size(
+            "idempotency_memory",
+            \.idempotencyMemory,
+            (64 << 10)...(2 << 30),
+            """
+            Memory for the idempotency keys of backends in each partition, and as much for those of clients. A key \
+            counts as its length plus 64 bytes. Beyond the limit, publishes with new keys get a temporary error.
+            """
         ),
     ]
 }

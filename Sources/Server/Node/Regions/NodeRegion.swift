@@ -61,7 +61,7 @@ struct NodeRegion: Sendable {
         if !status.hasSameNamespaces {
             problems.append(
                 "the clusters differ in [[namespace]], limits.rooms_per_partition, limits.producers_per_room or "
-                    + "limits.idempotency_*: align them, and the [[pusher_app]] tables, which imply namespaces"
+                    + "limits.idempotency_window: align them, and the [[pusher_app]] tables, which imply namespaces"
             )
         }
         if node.regionCarrier == nil { problems.append("region.peers is not set on \(node.name)") }

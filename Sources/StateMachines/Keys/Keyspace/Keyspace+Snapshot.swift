@@ -58,6 +58,7 @@ extension Keyspace {
         for database in databases { writer.writeVarint(UInt64(database.olderCount)) }
         if level >= FeatureLevel.keyEffects { messages.encode(into: &writer, wrote: wrote) }
         if level >= FeatureLevel.scriptSubscribers { subscribers.encode(into: &writer) }
+        if level >= FeatureLevel.longScripts { writer.writeVarint(UInt64(scriptInstructions)) }
     }
 
     package init(snapshot bytes: [UInt8]) throws(DecodeError) {
@@ -113,6 +114,7 @@ extension Keyspace {
         }
         if level >= FeatureLevel.keyEffects { messages = try ForwardingQueue(from: &reader) }
         if level >= FeatureLevel.scriptSubscribers { subscribers = try Subscribers(from: &reader) }
+        if level >= FeatureLevel.longScripts { scriptInstructions = try Keyspace.readScriptInstructions(&reader) }
     }
 
     /// Throws if this version does not support the level, because other replicas may have used commands that it does

@@ -51,6 +51,8 @@ package struct Keyspace: Sendable {
     package var share = KeyShare()
     var scripts = ScriptCache()
     var functions = FunctionLibraries()
+    /// The instructions that one script may execute, from feature level 7 on. See `scriptLimits`.
+    package internal(set) var scriptInstructions = Keyspace.initialScriptInstructions
     /// Nil until the first script arrives.
     var engine: ScriptEngine?
 

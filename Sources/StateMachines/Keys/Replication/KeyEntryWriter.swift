@@ -40,6 +40,8 @@ package struct KeyEntryWriter {
         case forwarded = 13
         /// Suspends or resumes the blocked commands of a relay. Since feature level 6.
         case suspension = 14
+        /// Sets the limit for scripts as in cluster.toml. Since feature level 7.
+        case scriptInstructions = 15
     }
 
     package init(timestamp: Timestamp, randomSeed: UInt64) {
@@ -101,6 +103,11 @@ package struct KeyEntryWriter {
     package mutating func memoryLimit(_ limit: MemoryLimit) {
         begin(.memoryLimit)
         limit.encode(into: &writer)
+    }
+
+    package mutating func scriptInstructions(_ count: Int) {
+        begin(.scriptInstructions)
+        writer.writeVarint(UInt64(count))
     }
 
     package mutating func categories(_ categories: KeyCategories) {
@@ -190,7 +197,7 @@ extension KeyEntryWriter {
                     _ = (try reader.readVarint(), try readBytes())
                 }
             case .memoryLimit: _ = try MemoryLimit(from: &reader)
-            case .level: _ = try reader.readVarint()
+            case .level, .scriptInstructions: _ = try reader.readVarint()
             case .categories: _ = try KeyCategories(from: &reader)
             case .invalidated: _ = (try reader.readVarint(), try reader.readVarint())
             case .stream: _ = (try reader.read(UInt64.self), try StoredChannels(from: &reader))

@@ -190,6 +190,7 @@ package struct KeyPartition: Sendable {
                 memoryLimit = try MemoryLimit(from: &reader)
                 keyspace.configuration.maxMemory = memoryLimit.bytes
                 keyspace.configuration.maxMemoryPolicy = memoryLimit.policy
+            case .scriptInstructions: keyspace.scriptInstructions = try Keyspace.readScriptInstructions(&reader)
             case .categories: keyspace.setCategories(try KeyCategories(from: &reader))
             case .invalidated:
                 let number = try reader.readVarint()

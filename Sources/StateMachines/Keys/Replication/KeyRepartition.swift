@@ -38,6 +38,7 @@ package struct KeyRepartition: Sendable {
             common.level = keys.level
             common.configuration = keys.configuration
             common.functions = keys.functions
+            common.scriptInstructions = keys.scriptInstructions
             common.setCategories(keys.categories)
         }
         now = max(now, partition.now)
@@ -85,6 +86,7 @@ package struct KeyRepartition: Sendable {
         keys.configuration = common.configuration
         keys.functions = common.functions
         keys.scripts = common.scripts
+        keys.scriptInstructions = common.scriptInstructions
         keys.setCategories(common.categories)
         var partition = KeyPartition(partition: id)
         partition.keyspace = keys

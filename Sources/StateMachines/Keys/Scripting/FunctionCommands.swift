@@ -219,10 +219,11 @@ extension Keyspace {
         let place = ScriptResultWriter.Place(function: function.name)
         let isReadOnly = isReadOnly || function.flags.contains(.noWrites)
         let input = scriptInput(of: call)
+        let limits = scriptLimits
         defer { engine.noteRun(call, input, isFunction: true) }
         try run(engine, call.database, isReadOnly: isReadOnly, mayExceedMemory: true, place, &reply) {
             (run) throws(LuaError) in
-            try engine.call(function.name, of: code, call, keys: Int(count), seed: seed, run)
+            try engine.call(function.name, of: code, call, keys: Int(count), limits: limits, seed: seed, run)
         }
     }
 

@@ -217,6 +217,7 @@ extension Keyspace {
         let isReadOnly = isReadOnly || flags?.contains(.noWrites) == true
         let place = ScriptResultWriter.Place(digest: script.digest)
         let input = scriptInput(of: call)
+        let limits = scriptLimits
         defer { engine.noteRun(call, input, isFunction: false) }
         try run(engine, call.database, isReadOnly: isReadOnly, mayExceedMemory: flags != nil, place, &reply) {
             (run) throws(LuaError) in
@@ -224,7 +225,7 @@ extension Keyspace {
                 script.code,
                 keys: call.arguments[3..<3 + Int(count)],
                 arguments: call.arguments[(3 + Int(count))...],
-                limits: ScriptEngine.limits,
+                limits: limits,
                 random: seed,
                 host: UnsafeMutableRawPointer(run)
             )
@@ -253,6 +254,7 @@ extension Keyspace {
         _ body: (UnsafeMutablePointer<ScriptRun>) throws(LuaError) -> LuaValue
     ) throws(CommandError) {
         let run = engine.run
+        let namesSetting = level >= FeatureLevel.longScripts
         try withUnsafeMutablePointer(to: &self) { (keys) throws(CommandError) in
             run.pointee.begin(
                 keys,
@@ -268,7 +270,7 @@ extension Keyspace {
             do throws(LuaError) {
                 result = try body(run)
             } catch {
-                return ScriptResultWriter.writeFailure(error, place, &reply)
+                return ScriptResultWriter.writeFailure(error, place, namesSetting: namesSetting, &reply)
             }
             var writer = ScriptResultWriter(scriptVersion: run.pointee.version)
             try writer.write(result, &reply)

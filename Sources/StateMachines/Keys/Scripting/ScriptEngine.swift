@@ -7,9 +7,6 @@ import Primitives
 /// Copies of a keyspace share it. Only one of them may run or estimate scripts at a time; the copies that other threads
 /// encode as snapshots run none.
 final class ScriptEngine: @unchecked Sendable {
-    /// The limits for one script. This many instructions take about a second if most are spent on commands, and less
-    /// otherwise. A script that adds or removes a job in a queue needs a few thousand.
-    static let limits = LuaLimits(instructions: 100_000_000, bytes: 128 << 20, depth: 16_000)
     /// The size limit for compiled scripts. Above it, all are dropped and recompiled on demand.
     private static let compiledBytesMax = 64 << 20
 
@@ -124,12 +121,13 @@ final class ScriptEngine: @unchecked Sendable {
         of library: LuaScript,
         _ call: Call,
         keys count: Int,
+        limits: LuaLimits,
         seed: UInt64,
         _ run: UnsafeMutablePointer<ScriptRun>
     ) throws(LuaError) -> LuaValue {
         run.pointee.isLoading = true
         let host = UnsafeMutableRawPointer(run)
-        _ = try functionInterpreter.run(library, limits: ScriptEngine.limits, random: seed, host: host)
+        _ = try functionInterpreter.run(library, limits: limits, random: seed, host: host)
         run.pointee.isLoading = false
         // A library that inspects its globals may register other functions than it did at an earlier feature level.
         let function = run.pointee.registered.first { $0.function.name == name }

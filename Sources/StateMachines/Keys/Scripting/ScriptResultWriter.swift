@@ -170,8 +170,11 @@ struct ScriptResultWriter {
     }
 
     /// Writes the error of a failed script, with its location.
-    static func writeFailure(_ error: LuaError, _ place: Place, _ reply: inout RESPWriter) {
+    static func writeFailure(_ error: LuaError, _ place: Place, namesSetting: Bool, _ reply: inout RESPWriter) {
         var text = text(of: error)
+        if namesSetting, error.cause == .instructions || error.cause == .memory {
+            text += " (see keys.script_instructions)".utf8
+        }
         if error.line > 0 {
             text += Array(" script: ".utf8) + place.name + Array(", on @\(place.file):\(error.line).".utf8)
         }

@@ -54,8 +54,11 @@ struct StreamWrite {
         let verdict = exists ? stream.verdict(on: command, next: next) : .applied
         if let refusal = producerRefusal(state, slot, isClosed: verdict == .closed) { return refusal }
         guard verdict == .applied else { return receipt(verdict, state) }
+        guard !hasNewKey(state, slot) || state.admitsKeys(of: command.author.user, in: room) else {
+            return .idempotencyFull
+        }
         if command.action == .delete {
-            state.rooms[slot].deleteStream()
+            state.changeKeys(in: slot) { $0.deleteStream() }
             state.clearMessages(of: slot)
         } else {
             // Otherwise the stream could expire between two of the messages.
@@ -87,6 +90,12 @@ struct StreamWrite {
         }
     }
 
+    private func hasNewKey(_ state: PartitionState, _ slot: Int) -> Bool {
+        command.keys.contains {
+            !$0.isEmpty && state.rooms[slot].producers.offset(ofKey: $0, of: command.author.user) == nil
+        }
+    }
+
     /// Returns the numbers of the messages that are left out, because their idempotency keys are known.
     private func appendMessages(to slot: Int, _ state: inout PartitionState, _ changes: inout [PartitionState.Effect])
         -> [Int]
@@ -112,15 +121,7 @@ struct StreamWrite {
         state.rooms[slot].stream = stream
         let last = state.rooms[slot].next - 1
         let now = state.now
-        let limits = state.limits
-        state.rooms[slot].producers.record(
-            producer: command.producer,
-            key: [],
-            of: command.author.user,
-            offset: last,
-            now: now,
-            limits: limits
-        )
+        state.remember(producer: command.producer, key: [], of: command.author.user, offset: last, time: now, in: slot)
         state.vacancies.remove(slot)
         var due = state.rooms[slot].streamExpiry
         if command.producer != nil { due = min(due, now.later(by: ProducerRegistry.producerIdle)) }

@@ -157,6 +157,8 @@ package struct RoomEntryWriter {
         // Since feature level 6.
         case spill = 14
         case load = 15
+        // Since feature level 7.
+        case idempotencyLimit = 16
     }
 
     package init(timestamp: Timestamp, capacity: Int = 512) {
@@ -214,6 +216,13 @@ package struct RoomEntryWriter {
         writer.write(Tag.configure.rawValue)
         writer.write(epochSeed)
         table.encode(into: &writer)
+    }
+
+    /// Sets `PartitionState.idempotencyLimit`.
+    package mutating func idempotencyLimit(_ bytes: Int) {
+        count += 1
+        writer.write(Tag.idempotencyLimit.rawValue)
+        writer.writeVarint(UInt64(bytes))
     }
 
     /// Begins a new epoch in all rooms, derived from `epochSeed`. Written after a majority of the partition's replicas

@@ -121,7 +121,7 @@ struct CommandReader {
             case .expire:
                 for _ in 0..<(try reader.readCount(limit: reader.remaining, "rooms")) { _ = try reader.readVarint() }
             case .recover: _ = try reader.read(UInt64.self)
-            case .rewritten: _ = try reader.readVarint()
+            case .rewritten, .idempotencyLimit: _ = try reader.readVarint()
             case .adopt: _ = try reader.readByte()
             case .end:
                 for _ in 0..<2 {

@@ -66,7 +66,7 @@ package struct RoomLimits: Equatable, Sendable {
     package var roomsPerPartition: Int
     /// Idempotent producers per room.
     package var producersPerRoom: Int
-    /// Idempotency keys per room.
+    /// Idempotency keys per room. It applies only below `PartitionFormat.idempotency`.
     package var keysPerRoom: Int
     /// Milliseconds for which an idempotency key is remembered.
     package var keyWindow: UInt64

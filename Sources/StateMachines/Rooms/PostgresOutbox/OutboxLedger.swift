@@ -201,6 +201,8 @@ extension PartitionState {
             ordinal += 1
         case .operation(let operation):
             applyOnce(in: operation.room, from: origin, into: &effects) { state in
+                // A temporary refusal must get no receipt.
+                guard state.admitsReceipt(of: operation) else { return .idempotencyFull }
                 if let known = state.outboxes.admit(stamp) { return known }
                 let outcome = state.decide(operation)
                 state.outboxes.record(outcome, of: stamp)

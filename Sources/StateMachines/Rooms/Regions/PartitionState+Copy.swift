@@ -20,7 +20,12 @@ extension PartitionState {
 
     /// Continues from the source's state, whose messages are now at other indexes of another log.
     private mutating func install(_ snapshot: [UInt8]) throws(DecodeError) {
-        var state = try PartitionState(partition: partition, snapshot: snapshot, tailBytesMax: tails.limit)
+        var state = try PartitionState(
+            partition: partition,
+            snapshot: snapshot,
+            tailBytesMax: tails.limit,
+            hashSeed: hashSeed
+        )
         let map = copy.map
         let end = applied
         let floor = state.logFloor

@@ -1,15 +1,13 @@
-import DequeModule
 import Primitives
 
 /// Remembers the answers to recent requests that scheduled a message with an idempotency key. The schedule cannot
 /// recognize a retry, because the message may have been cancelled or replaced since.
 struct ScheduleReceipts: Sendable {
-    /// As many receipts as the schedule can hold messages. The oldest are dropped first.
-    private static let limit = 262_144
+    /// Below `PartitionFormat.idempotency`, the oldest receipts are dropped beyond this number.
+    static let formerCountMax = 262_144
 
     /// When the message was due, by the fingerprint of its request.
-    private var answers: [UInt64: Timestamp] = [:]
-    private var order: Deque<(fingerprint: UInt64, time: Timestamp)> = []
+    private var answers = IdempotencyKeys()
 
     /// Covers the whole request: the key also serves as the message's id, so a request with the same key and another
     /// time or content is a replacement and not a retry. Nil if the request has no key.
@@ -20,39 +18,44 @@ struct ScheduleReceipts: Sendable {
         return SHA1(RoomOperation.schedule(room, request, delay: delay).encoded()).first64Bits
     }
 
-    var isEmpty: Bool { order.isEmpty }
-
-    subscript(fingerprint: UInt64) -> Timestamp? { answers[fingerprint] }
-
-    mutating func add(_ fingerprint: UInt64, due: Timestamp, at now: Timestamp) {
-        assert(answers[fingerprint] == nil, "a retry gets no second receipt")
-        if order.count == ScheduleReceipts.limit { answers[order.removeFirst().fingerprint] = nil }
-        answers[fingerprint] = due
-        order.append((fingerprint, now))
+    private static func bytes(of fingerprint: UInt64) -> ArraySlice<UInt8> {
+        var writer = ByteWriter(capacity: 8)
+        writer.write(fingerprint)
+        return writer.bytes[...]
     }
 
-    mutating func expire(now: Timestamp, window: UInt64) {
-        while let oldest = order.first, oldest.time.later(by: window) <= now {
-            answers[order.removeFirst().fingerprint] = nil
-        }
+    var isEmpty: Bool { answers.isEmpty }
+    var byteCount: Int { answers.byteCount }
+
+    subscript(fingerprint: UInt64) -> Timestamp? {
+        answers.answer(to: ScheduleReceipts.bytes(of: fingerprint), of: .unknown)
+    }
+
+    mutating func add(_ fingerprint: UInt64, due: Timestamp, at now: Timestamp, hashSeed: UInt64) {
+        assert(self[fingerprint] == nil, "a retry gets no second receipt")
+        let bytes = ScheduleReceipts.bytes(of: fingerprint)
+        answers.append(IdempotencyKeys.Key(user: .unknown, bytes: bytes, time: now, answer: due), hashSeed: hashSeed)
+    }
+
+    mutating func expire(now: Timestamp, window: UInt64, countMax: Int = .max) {
+        answers.expire(now: now, window: window, countMax: countMax)
     }
 
     func encode(into writer: inout ByteWriter) {
-        writer.writeVarint(UInt64(order.count))
-        for (fingerprint, time) in order {
-            writer.write(fingerprint)
-            writer.writeVarint(time)
-            writer.writeVarint(answers[fingerprint] ?? 0)
+        writer.writeVarint(UInt64(answers.count))
+        answers.forEach { receipt in
+            writer.writeRaw(receipt.bytes)
+            writer.writeVarints(receipt.time, receipt.answer)
         }
     }
 
     init() {}
 
-    init(from reader: inout ByteReader) throws(DecodeError) {
-        for _ in 0..<(try reader.readCount(limit: ScheduleReceipts.limit, "schedule receipts")) {
+    init(from reader: inout ByteReader, hashSeed: UInt64) throws(DecodeError) {
+        for _ in 0..<(try reader.readCount(limit: reader.remaining, "schedule receipts")) {
             let (fingerprint, time) = (try reader.read(UInt64.self), try reader.readVarint())
-            guard answers[fingerprint] == nil else { throw .malformed("schedule receipts") }
-            add(fingerprint, due: try reader.readVarint(), at: time)
+            guard self[fingerprint] == nil else { throw .malformed("schedule receipts") }
+            add(fingerprint, due: try reader.readVarint(), at: time, hashSeed: hashSeed)
         }
     }
 }

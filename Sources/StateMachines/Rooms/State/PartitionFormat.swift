@@ -45,7 +45,9 @@ package enum PartitionFormat {
     /// From this format on, the state has `roomsWithCopies`, the rooms in which an erasure must look for copies. A
     /// partition adopts the format when it first stores a copy of another message, such as a dead letter.
     static let origin: UInt8 = 15
-    package static let newest = origin
+    /// From this format on, idempotency keys are kept for their whole window, within a limit in bytes.
+    static let idempotency: UInt8 = 16
+    package static let newest = idempotency
 
     /// The format that every partition adopts at a feature level. A partition adopts a higher format only when it needs
     /// that format's feature.
@@ -55,7 +57,8 @@ package enum PartitionFormat {
         case 2: deletion
         case 3: user
         case 4: identity
-        default: forward
+        case 5, 6: forward
+        default: idempotency
         }
     }
 }

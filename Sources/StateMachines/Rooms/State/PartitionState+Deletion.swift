@@ -28,7 +28,7 @@ extension PartitionState {
         var (slots, units): ([Int], Int) = ([], 0)
         for slot in expiries.slots(upTo: time, limit: limit) where units < limit {
             slots.append(slot)
-            units += 1 + rooms[slot].producers.count / 16
+            units += 1 + rooms[slot].producers.expiryWork / 16
         }
         return (slots, units)
     }

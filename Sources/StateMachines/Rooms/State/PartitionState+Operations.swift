@@ -69,12 +69,16 @@ extension PartitionState {
         let hasReceipts = format >= PartitionFormat.identity
         let fingerprint = hasReceipts ? ScheduleReceipts.fingerprint(of: request, in: name, delay: delay) : nil
         if let fingerprint, let due = receipts[fingerprint] { return .scheduled(due) }
+        guard admitsReceipt(of: .schedule(name, request, delay: delay)) else { return .idempotencyFull }
         // Create the room now, so that it counts against the user's limit while the request can still be refused.
         if author.limits.rooms > 0, room(name, by: author) == nil { return refusalOfRoom(by: author) ?? .limitReached }
         var message = request
         message.due = max(message.due, now + min(delay, .max - now))
         guard schedule.add(message, to: name) else { return .scheduleFull }
-        if let fingerprint { receipts.add(fingerprint, due: message.due, at: now) }
+        if let fingerprint { receipts.add(fingerprint, due: message.due, at: now, hashSeed: hashSeed) }
+        if !keepsAllKeys {
+            receipts.expire(now: now, window: limits.keyWindow, countMax: ScheduleReceipts.formerCountMax)
+        }
         return .scheduled(message.due)
     }
 

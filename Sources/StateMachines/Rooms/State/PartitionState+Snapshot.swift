@@ -23,13 +23,15 @@ extension PartitionState {
     /// - 12 adds who last changed each folded message.
     /// - 13 adds which erasures are finished.
     /// - 14 adds the folded messages that are spilled to the log, and the offsets that have yet to be folded.
+    /// - 15 adds the rooms that have copies.
+    /// - 16 adds the limit for idempotency keys.
     ///
     /// The schedule and the tables follow at the end once they are used, which requires feature level 3.
     ///
     /// - Parameter withIndex: appends the index by room, which requires feature level 5 and differs between replicas.
     package func encodeSnapshot(withIndex: Bool = false) -> [UInt8] {
         assertDerivedState()
-        var writer = ByteWriter(capacity: 64 + rooms.count * 96 + tableBytes + tableBytes / 4)
+        var writer = ByteWriter(capacity: 64 + rooms.count * 96 + tableBytes + tableBytes / 4 + idempotencyBytes / 2)
         copy.encode(into: &writer)
         writer.write(format)
         writer.writeVarint(UInt64(partition.rawValue))
@@ -38,6 +40,7 @@ extension PartitionState {
         writer.write(epochSeed)
         writer.write(UInt8(namespaces == nil ? 0 : 1))
         namespaces?.encode(into: &writer)
+        if keepsAllKeys { writer.writeVarint(UInt64(idempotencyLimit)) }
         writer.writeVarint(UInt64(rooms.count))
         if hasSlots {
             writer.writeVarint(UInt64(freeSlots.count))
@@ -67,6 +70,11 @@ extension PartitionState {
         assert(roomIndex.count + freeSlots.count == rooms.count, "each slot has a room or is free")
         assert(roomIndex.allSatisfy { rooms[$0.value].name == $0.key }, "a name leads to its room")
         assert(rooms.reduce(0) { $0 + $1.retainedBytes } == retainedBytes, "each retained message is counted once")
+        assert(
+            rooms.reduce(into: IdempotencyUsage()) { $0.replace(IdempotencyUsage(), with: $1.producers.usage) }
+                == idempotencyUsage,
+            "each idempotency key is counted once"
+        )
         assert(
             rooms.indices.allSatisfy { logStarts.key(of: $0) == rooms[$0].logStart },
             "the log's floor accounts for every room"
@@ -147,9 +155,10 @@ extension PartitionState {
     package init(
         partition: PartitionID,
         snapshot: [UInt8],
-        tailBytesMax: Int = 4 << 20
+        tailBytesMax: Int = 4 << 20,
+        hashSeed: UInt64 = 0
     ) throws(DecodeError) {
-        self.init(partition: partition, tailBytesMax: tailBytesMax)
+        self.init(partition: partition, tailBytesMax: tailBytesMax, hashSeed: hashSeed)
         var decoded = self
         let outcome = snapshot.withUnsafeBytes { raw -> Result<Void, DecodeError> in
             do throws(DecodeError) {
@@ -176,6 +185,7 @@ extension PartitionState {
         now = try reader.readVarint()
         epochSeed = try reader.read()
         if try reader.readByte() == 1 { namespaces = try NamespaceTable(from: &reader) }
+        if keepsAllKeys { idempotencyLimit = try reader.readCount(limit: .max, "idempotency limit") }
         // A room takes several bytes, a free slot at least one.
         let count = try reader.readCount(limit: min(1 << 30, reader.remaining), "rooms")
         rooms = Array(repeating: .free, count: count)
@@ -221,7 +231,7 @@ extension PartitionState {
             if format >= PartitionFormat.stream, try reader.readByte() != 0 {
                 room.stream = try StreamState(from: &reader)
             }
-            room.producers = try ProducerRegistry(from: &reader, withUsers: hasIdentity)
+            room.producers = try ProducerRegistry(from: &reader, withUsers: hasIdentity, hashSeed: hashSeed)
             for _ in 0..<(try reader.readCount(limit: PartitionState.cursorsPerRoom, "cursors")) {
                 let consumer = try reader.readBytes(limit: ConsumerName.limit, "consumer")
                 let offset = try reader.readVarint()
@@ -249,6 +259,7 @@ extension PartitionState {
             expiries.set(slot, to: 0)
             if room.isEmpty { vacancies.set(slot, to: now) }
             retainedBytes += room.retainedBytes
+            idempotencyUsage.replace(IdempotencyUsage(), with: room.producers.usage)
         }
         if mayHaveChanges { folds = try FoldedRooms(from: &reader, of: rooms, format: format) }
         if format >= PartitionFormat.erasure { erasures = try ErasureLedger(from: &reader) }
@@ -266,7 +277,7 @@ extension PartitionState {
                 Rejected(index: try reader.readVarint(), ordinal: UInt32(clamping: try reader.readVarint()))
             )
         }
-        if hasIdentity { receipts = try ScheduleReceipts(from: &reader) }
+        if hasIdentity { receipts = try ScheduleReceipts(from: &reader, hashSeed: hashSeed) }
         if !reader.isAtEnd { schedule = try Schedule(from: &reader, withUsers: hasIdentity) }
         if !reader.isAtEnd { try restoreTables(from: &reader) }
         restoreIndex(from: &reader)

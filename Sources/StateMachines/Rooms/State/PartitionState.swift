@@ -33,7 +33,15 @@ package struct PartitionState: Sendable {
     /// running different versions agree.
     package internal(set) var format = PartitionFormat.first
     package internal(set) var copy = CopyState()
-    var limits: RoomLimits { namespaces?.limits ?? RoomLimits() }
+    var limits: RoomLimits {
+        var limits = namespaces?.limits ?? RoomLimits()
+        if keepsAllKeys { limits.keysPerRoom = .max }
+        return limits
+    }
+    /// The bytes of idempotency keys that backends may have in the partition. Clients may have as many.
+    package internal(set) var idempotencyLimit = PartitionState.initialIdempotencyLimit
+    /// A secret of this replica, which keeps clients from choosing keys that collide. No result depends on it.
+    let hashSeed: UInt64
     /// True if messages of the room go through the log.
     package func stores(_ room: RoomName) -> Bool { namespaces?.deliveryClass(of: room).isLogged ?? true }
     /// By slot. A room keeps its slot until it is deleted.
@@ -67,6 +75,7 @@ package struct PartitionState: Sendable {
     var keyExpiries = SlotQueue()
     /// The number of rooms by creator.
     private var roomsOfUsers: [UserKey: Int] = [:]
+    var idempotencyUsage = IdempotencyUsage()
     /// Approximate size of all retained messages in the log.
     package internal(set) var retainedBytes = 0
     /// Approximate size of all messages that were dropped since this value was created.
@@ -84,8 +93,9 @@ package struct PartitionState: Sendable {
     var tails: RoomTails
     package var tailBytes: Int { tails.bytes }
 
-    package init(partition: PartitionID, tailBytesMax: Int = 4 << 20) {
+    package init(partition: PartitionID, tailBytesMax: Int = 4 << 20, hashSeed: UInt64 = 0) {
         self.partition = partition
+        self.hashSeed = hashSeed
         tails = RoomTails(limit: tailBytesMax)
     }
 
@@ -283,6 +293,9 @@ package struct PartitionState: Sendable {
                 erasures.noteRewritten(number, at: index, floor: floor)
             case .spill: apply(try SpillRecord(from: &reader, in: index), at: index)
             case .load: folds.loaded = try LoadedMessage(from: &reader)
+            case .idempotencyLimit:
+                adopt(PartitionFormat.idempotency)
+                idempotencyLimit = try reader.readCount(limit: .max, "idempotency limit")
             case nil:
                 throw .unknown(field: "command", value: UInt64(tag))
             }
@@ -373,7 +386,11 @@ package struct PartitionState: Sendable {
         if let stamp {
             // An outbox tries again without a receipt, and its later steps must not overtake this one.
             let mustWait = mayNeedLoading && editRefusal(of: command) == .changeRefused(.loading)
-            known = mustWait ? .deferred(.outOfOrder) : outboxes.admit(stamp)
+            if !command.idempotencyKey.isEmpty, !admitsKeys(of: command.author.user, in: command.room) {
+                known = .idempotencyFull
+            } else {
+                known = mustWait ? .deferred(.outOfOrder) : outboxes.admit(stamp)
+            }
         }
         if let known {
             outcome = known
@@ -392,10 +409,14 @@ package struct PartitionState: Sendable {
                 )
             {
                 outcome = verdict
-            } else if mayHaveChanges || command.changeTerms != nil, let refusal = editRefusal(of: command) {
+            } else if rooms[slot].policy.edits != nil || command.changeTerms != nil,
+                let refusal = editRefusal(of: command)
+            {
                 outcome = refusal
             } else if let terms = command.terms, let refusal = refusal(of: command.body, terms: terms, in: slot) {
                 outcome = refusal
+            } else if !command.idempotencyKey.isEmpty, !admitsKeys(of: command.author.user, in: command.room) {
+                outcome = .idempotencyFull
             } else {
                 let appended = append(command, to: slot, index: index, ordinal: ordinal)
                 if let terms = command.terms { updateTable(with: appended, terms: terms, in: slot) }
@@ -469,15 +490,13 @@ package struct PartitionState: Sendable {
         if !command.idempotencyKey.isEmpty { due = now.later(by: limits.keyWindow) }
         if command.producer != nil { due = min(due, now.later(by: ProducerRegistry.producerIdle)) }
         if command.producer != nil || !command.idempotencyKey.isEmpty {
-            let offset = rooms[slot].next
-            let limits = self.limits
-            rooms[slot].producers.record(
+            remember(
                 producer: command.producer,
                 key: command.idempotencyKey,
                 of: command.author.user,
-                offset: offset,
-                now: now,
-                limits: limits
+                offset: rooms[slot].next,
+                time: now,
+                in: slot
             )
         }
         return append(body: command.body, to: slot, index: index, ordinal: ordinal, due: due)
@@ -553,9 +572,11 @@ package struct PartitionState: Sendable {
         let retained = rooms[slot].retainedBytes
         rooms[slot].cursors.releaseHolds(unusedSince: now - min(now, PartitionState.cursorIdle))
         rooms[slot].trim(now: now)
-        rooms[slot].expireStream(now: now)
+        changeKeys(in: slot) { [now, limits] room in
+            room.expireStream(now: now)
+            if !room.producers.isEmpty { room.producers.expire(now: now, limits: limits) }
+        }
         noteRetained(slot, before: retained)
-        if !rooms[slot].producers.isEmpty { rooms[slot].producers.expire(now: now, limits: limits) }
         if rooms[slot].anchors.first != before { noteLogStart(slot) }
         if rooms[slot].isEmpty, vacancies.key(of: slot) == nil { vacancies.set(slot, to: now) }
         let foldsDue = expireFolds(in: slot)

@@ -47,6 +47,9 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
     /// Like `ambiguousRow`, but the row is almost certainly a repeat, so it does not count as failed. Since feature
     /// level 6.
     case migratedRow(Position)
+    /// The partition's idempotency keys have reached `PartitionState.idempotencyLimit`. A retry succeeds once some have
+    /// expired. Since feature level 7.
+    case idempotencyFull
 
     /// A condition that does not hold is no refusal, and a `StreamReceipt` has its own verdict.
     @inlinable package var isRefusal: Bool {
@@ -113,6 +116,7 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
         case .erasureFinished: writer.write(UInt8(17))
         case .ambiguousRow(let at): position(18, at)
         case .migratedRow(let at): position(19, at)
+        case .idempotencyFull: writer.write(UInt8(20))
         }
     }
 
@@ -143,6 +147,7 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
         case 17: self = .erasureFinished
         case 18: self = .ambiguousRow(Position(epoch: try reader.read(), offset: try reader.readVarint()))
         case 19: self = .migratedRow(Position(epoch: try reader.read(), offset: try reader.readVarint()))
+        case 20: self = .idempotencyFull
         default: throw .unknown(field: "publish outcome", value: UInt64(tag))
         }
     }
@@ -192,27 +197,26 @@ struct ProducerRegistry: Sendable {
         var pool: UserKey { user == .unknown || user == .backend ? user : .anonymous }
     }
 
-    private struct Key: Sendable {
-        var name: Name
-        var time: Timestamp
-    }
-
     private var producers: [Name: Producer] = [:]
     /// Producers in order of first use, for a deterministic iteration order.
     private var order: [Name] = []
-    private var keys: [Name: UInt64] = [:]
-    /// Oldest first.
-    private var backendKeys: Deque<Key> = []
-    private var otherKeys: Deque<Key> = []
+    private var backendKeys = IdempotencyKeys()
+    private var otherKeys = IdempotencyKeys()
 
     /// The number of producers and keys.
     var count: Int { order.count + backendKeys.count + otherKeys.count }
     var isEmpty: Bool { count == 0 }
+    var usage: IdempotencyUsage { IdempotencyUsage(backends: backendKeys.byteCount, clients: otherKeys.byteCount) }
+    /// About how many elements `expire` visits. Keys go in whole blocks, except for a few.
+    var expiryWork: Int { order.count + min(backendKeys.count + otherKeys.count, 4096) }
 
     /// The offset of the message that was published with this idempotency key.
     func offset(ofKey key: ArraySlice<UInt8>, of user: UserKey) -> UInt64? {
-        let name = Name(user: user, bytes: key)
-        return key.isEmpty ? nil : keys[name] ?? keys[name.withoutUser]
+        key.isEmpty ? nil : offset(ofOwnKey: key, of: user) ?? offset(ofOwnKey: key, of: .unknown)
+    }
+
+    private func offset(ofOwnKey key: ArraySlice<UInt8>, of user: UserKey) -> UInt64? {
+        user == .backend ? backendKeys.answer(to: key, of: user) : otherKeys.answer(to: key, of: user)
     }
 
     func lastSequence(ofProducer id: ArraySlice<UInt8>, of user: UserKey) -> UInt64 {
@@ -253,46 +257,32 @@ struct ProducerRegistry: Sendable {
         return stamp.sequence == known.lastSequence + 1 ? nil : .sequenceGap(expected: known.lastSequence + 1)
     }
 
-    /// Remembers that a publish with this stamp and key was appended at `offset`.
-    mutating func record(
-        producer stamp: ProducerStamp?,
-        key: ArraySlice<UInt8>,
-        of user: UserKey,
-        offset: UInt64,
-        now: Timestamp,
-        limits: RoomLimits
-    ) {
-        if let stamp {
-            let name = Name(user: user, bytes: stamp.id)
-            if producers[name]?.advance(to: stamp, offset: offset, at: now) == nil {
-                // If a producer with this id exists without a user, the user continues with a private copy of it, and
-                // so cannot fence others.
-                var producer =
-                    producers[name.withoutUser] ?? Producer(generation: 0, lastSequence: 0, ring: [], lastTime: 0)
-                producer.advance(to: stamp, offset: offset, at: now)
-                let owned = name.compacted
-                order.append(owned)
-                producers[owned] = producer
-            }
-        }
-        if !key.isEmpty {
-            assert(keys[Name(user: user, bytes: key)] == nil, "an idempotency key is appended once")
-            add(Key(name: Name(user: user, bytes: key).compacted, time: now), offset: offset)
-            expireKeys(now: now, limits)
+    /// Remembers that a publish with this stamp was appended at `offset`.
+    mutating func record(_ stamp: ProducerStamp, of user: UserKey, offset: UInt64, now: Timestamp) {
+        let name = Name(user: user, bytes: stamp.id)
+        guard producers[name]?.advance(to: stamp, offset: offset, at: now) == nil else { return }
+        // If a producer with this id exists without a user, the user continues with a private copy of it, and so cannot
+        // fence others.
+        var producer = producers[name.withoutUser] ?? Producer(generation: 0, lastSequence: 0, ring: [], lastTime: 0)
+        producer.advance(to: stamp, offset: offset, at: now)
+        let owned = name.compacted
+        order.append(owned)
+        producers[owned] = producer
+    }
+
+    /// Remembers an idempotency key, whose answer is the offset of its message.
+    mutating func record(_ key: IdempotencyKeys.Key, hashSeed: UInt64) {
+        assert(offset(ofOwnKey: key.bytes, of: key.user) == nil, "an idempotency key is appended once")
+        if key.user == .backend {
+            backendKeys.append(key, hashSeed: hashSeed)
+        } else {
+            otherKeys.append(key, hashSeed: hashSeed)
         }
     }
 
-    private mutating func add(_ key: Key, offset: UInt64) {
-        keys[key.name] = offset
-        if key.name.user == .backend { backendKeys.append(key) } else { otherKeys.append(key) }
-    }
-
-    private mutating func expireKeys(now: Timestamp, _ limits: RoomLimits) {
-        func hasOldestExpired(_ queue: Deque<Key>) -> Bool {
-            queue.first.map { queue.count > limits.keysPerRoom || now > $0.time + limits.keyWindow } ?? false
-        }
-        while hasOldestExpired(backendKeys) { keys[backendKeys.removeFirst().name] = nil }
-        while hasOldestExpired(otherKeys) { keys[otherKeys.removeFirst().name] = nil }
+    mutating func expireKeys(now: Timestamp, _ limits: RoomLimits) {
+        backendKeys.expire(now: now, window: limits.keyWindow, countMax: limits.keysPerRoom)
+        otherKeys.expire(now: now, window: limits.keyWindow, countMax: limits.keysPerRoom)
     }
 
     /// Removes producers and keys that have expired at the log's time `now`.
@@ -305,15 +295,15 @@ struct ProducerRegistry: Sendable {
 
     /// When `expire` will next remove something, or `.max` for never.
     func nextExpiry(_ limits: RoomLimits) -> Timestamp {
-        var due = min(backendKeys.first?.time ?? .max, otherKeys.first?.time ?? .max).later(by: limits.keyWindow)
+        var due = min(backendKeys.oldestTime ?? .max, otherKeys.oldestTime ?? .max).later(by: limits.keyWindow)
         for id in order { due = min(due, (producers[id]?.lastTime ?? 0).later(by: ProducerRegistry.producerIdle)) }
         return due
     }
 
     /// Whether `expire` would remove everything.
     func hasExpired(at time: Timestamp, _ limits: RoomLimits) -> Bool {
-        for case let newest? in [backendKeys.last, otherKeys.last] where newest.time.later(by: limits.keyWindow) > time
-        {
+        for case let newest? in [backendKeys.newestTime, otherKeys.newestTime]
+        where newest.later(by: limits.keyWindow) > time {
             return false
         }
         return order.allSatisfy { isIdle($0, time) }
@@ -341,16 +331,18 @@ struct ProducerRegistry: Sendable {
             for offset in known.ring { writer.writeVarint(offset) }
         }
         writer.writeVarint(UInt64(backendKeys.count + otherKeys.count))
-        for key in [backendKeys, otherKeys].joined() {
-            write(key.name)
-            writer.writeVarint(key.time)
-            writer.writeVarint(keys[key.name] ?? 0)
+        for keys in [backendKeys, otherKeys] {
+            keys.forEach { key in
+                write(Name(user: key.user, bytes: key.bytes))
+                writer.writeVarint(key.time)
+                writer.writeVarint(key.answer)
+            }
         }
     }
 
     init() {}
 
-    init(from reader: inout ByteReader, withUsers: Bool) throws(DecodeError) {
+    init(from reader: inout ByteReader, withUsers: Bool, hashSeed: UInt64) throws(DecodeError) {
         func name(_ field: StaticStringName) throws(DecodeError) -> Name {
             let user = withUsers ? UserKey(rawValue: try reader.readVarint()) : .unknown
             return Name(user: user, bytes: try reader.readBytes(limit: 255, field)[...])
@@ -367,9 +359,14 @@ struct ProducerRegistry: Sendable {
             order.append(id)
             producers[id] = Producer(generation: generation, lastSequence: sequence, ring: ring, lastTime: time)
         }
-        for _ in 0..<(try reader.readCount(limit: 2 * ProducerRegistry.decodedMax, "idempotency keys")) {
-            let key = Key(name: try name("idempotency key"), time: try reader.readVarint())
-            add(key, offset: try reader.readVarint())
+        for _ in 0..<(try reader.readCount(limit: reader.remaining, "idempotency keys")) {
+            let key = try name("idempotency key")
+            let (time, offset) = (try reader.readVarint(), try reader.readVarint())
+            guard self.offset(ofOwnKey: key.bytes, of: key.user) == nil else { throw .malformed("idempotency keys") }
+            record(
+                IdempotencyKeys.Key(user: key.user, bytes: key.bytes, time: time, answer: offset),
+                hashSeed: hashSeed
+            )
         }
     }
 }

@@ -35,7 +35,7 @@ extension PartitionState {
         tails.removeAll(of: slot)
         if part.epoch != rooms[slot].epoch {
             rooms[slot].epoch = part.epoch
-            rooms[slot].producers = ProducerRegistry()
+            changeKeys(in: slot) { $0.producers = ProducerRegistry() }
             rooms[slot].cursors = RoomCursors()
             rooms[slot].lineage = EpochLineage()
             rooms[slot].skip(to: part.first)
@@ -61,14 +61,7 @@ extension PartitionState {
             rooms[slot].cursors.adopt(row, limit: PartitionState.cursorsPerRoom)
         }
         for key in part.keys where rooms[slot].producers.offset(ofKey: key.key[...], of: .unknown) == nil {
-            rooms[slot].producers.record(
-                producer: nil,
-                key: key.key[...],
-                of: .unknown,
-                offset: key.offset,
-                now: key.time,
-                limits: limits
-            )
+            remember(producer: nil, key: key.key[...], of: .unknown, offset: key.offset, time: key.time, in: slot)
         }
         if canSpill, rooms[slot].epoch != epoch || rooms[slot].next != next {
             folds.remove(slot)

@@ -6,6 +6,14 @@ import Primitives
 import Raft
 import Testing
 
+/// Sendable, because a `MiniCluster` has one thread.
+private final class Deliveries: BoundedCount, @unchecked Sendable {
+    private(set) var value = 0
+
+    func add(_ delta: Int) { value += delta }
+    func increment(upTo limit: Int) -> Bool { preconditionFailure("deliveries have no limit") }
+}
+
 @Suite struct ReplicaReadTests {
     private let cluster: MiniCluster
     private let owner: Int
@@ -14,7 +22,10 @@ import Testing
     private let writer: MiniClient
 
     init() throws {
-        cluster = try MiniCluster.three { $0.replicaReadLag = .milliseconds(100) }
+        cluster = try MiniCluster.three {
+            $0.replicaReadLag = .milliseconds(100)
+            $0.nodeDeliveries = Deliveries()
+        }
         owner = try #require(cluster.keyOwner())
         node = cluster.others(than: owner).0
         reader = MiniClient(cluster, on: node)
@@ -60,6 +71,34 @@ import Testing
         if !isOwnWrite { #expect(wait(reader, reader.execute("GET k", isReadOnly: true)) == "$1\r\n1\r\n") }
         #expect(read(milliseconds: 150) == "$1\r\n1\r\n")
         #expect(localReads == 1)
+    }
+
+    @Test(arguments: ["message", "pattern message", "subscription", "pattern"])
+    func `a read shows the writes before whatever a subscriber on its node has seen`(seen: String) {
+        let subscriber = MiniClient(cluster, on: node)
+        func subscribe() {
+            if seen.hasPrefix("pattern") { subscriber.subscribePattern("*") } else { subscriber.subscribe("a") }
+        }
+        if seen.hasSuffix("message") { subscribe() }
+        cluster.run(milliseconds: 200)
+        #expect(read() == "$-1\r\n")
+        cluster.isLost = { [node, cluster] _, to, message in
+            guard case .raft(let group, _) = message, to == NodeID(UInt64(node)) else { return false }
+            return group.partition?.rawValue == UInt32(cluster.broker(node).settings.partitions)
+        }
+        write("SET k 1", by: writer)
+        #expect(read() == "$-1\r\n")
+        if seen.hasSuffix("message") { writer.publish("a", "1") } else { subscribe() }
+        cluster.run(milliseconds: 20)
+        #expect(read(milliseconds: 150) == "$1\r\n1\r\n")
+    }
+
+    @Test func `a read shows the writes before a message that another shard has delivered`() {
+        #expect(read() == "$-1\r\n")
+        stopReplication()
+        write("SET k 1", by: writer)
+        cluster.broker(node).settings.nodeDeliveries?.add(1)
+        #expect(read(milliseconds: 150) == "$1\r\n1\r\n")
     }
 
     @Test func `a replica that is further behind than the lag asks the owner`() {

@@ -98,8 +98,8 @@ import Tokens
 
     @Test func `each shared setting that differs is named with both values, unless it may be a secret`() async throws {
         let text = """
-            keys = { max_memory = '2MiB', max_memory_policy = 'allkeys-lru', ack = 'owner' }
-            limits = { rooms_per_partition = 16, producers_per_room = 2, idempotency_entries = 3 }
+            keys = { max_memory = '2MiB', max_memory_policy = 'allkeys-lru', ack = 'owner', script_instructions = 2000000 }
+            limits = { rooms_per_partition = 16, producers_per_room = 2, idempotency_memory = '3MiB' }
             namespace = [{ prefix = '', priority = 'low', message_ttl = '5s', retention = { count = 6, bytes = 7168 } }]
             key_category = [{ prefix = 'a', ttl = '8s', max_ttl = '9s', ttl_spread = 10, patterns = ['a*'] }]
             resp.password = '\(secret)'
@@ -108,9 +108,9 @@ import Tokens
         let differences = SharedSettings(try scene.configuration(text)).differences(from: cluster)
         let shown = differences.map { "\($0.setting.split(separator: ".").last ?? "")=\($0.values?.file ?? "?")" }
         let expected = """
-            max_memory=2MiB max_memory_policy=allkeys-lru ack=owner rooms_per_partition=16 producers_per_room=2 \
-            idempotency_entries=3 priority=low count=6 bytes=7KiB message_ttl=5s name=a ttl=8s \
-            max_ttl=9s ttl_spread=10 patterns=[a*] password=?
+            max_memory=2MiB max_memory_policy=allkeys-lru ack=owner script_instructions=2000000 \
+            rooms_per_partition=16 producers_per_room=2 idempotency_memory=3MiB priority=low count=6 bytes=7KiB \
+            message_ttl=5s name=a ttl=8s max_ttl=9s ttl_spread=10 patterns=[a*] password=?
             """
         #expect(shown.joined(separator: " ").filter { $0 != "\"" } == expected)
         let agreed = [1, 2].map { (factor: Int) in

@@ -58,6 +58,7 @@ import Testing
         writer.uses([(3, [1, 2])])
         writer.memoryLimit(MemoryLimit())
         writer.level(5)
+        writer.scriptInstructions(300)
         writer.categories(KeyCategories())
         writer.invalidated(upTo: 300, by: 99)
         writer.stream(.max, StoredChannels())

@@ -90,6 +90,7 @@ import Testing
     @Test("a script that never ends is stopped, and so is one that needs too much memory")
     func limits() {
         var redis = KeyspaceSession()
+        redis.keys.scriptInstructions = 100_000_000
         #expect(run(&redis, "while true do end").contains("has executed more than 100000000 instructions"))
         #expect(run(&redis, "while true do pcall(redis.call, 'incr', 'a') end").contains("has executed more than"))
         #expect(run(&redis, "local s = 'x' while true do s = s .. s end").contains("134217728 bytes of memory"))
