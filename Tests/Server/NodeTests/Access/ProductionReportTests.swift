@@ -71,7 +71,8 @@ import Testing
     @Test(
         "each means of authentication closes rooms and shared cursors, but not the user's personal room",
         arguments: [
-            "token_secret = '0123456789abcdef0123456789abcdef'", "token_keys = 'https://127.0.0.1:1/keys'",
+            "token_secret = '0123456789abcdef0123456789abcdef'",
+            "token_keys = 'https://127.0.0.1:1/keys', token_issuer = 'shop'",
             "connect_url = 'https://127.0.0.1:1/'", "user_header = 'X-User'",
         ]
     )
