@@ -15,15 +15,15 @@ package struct ReloadReport: AdminReport, Equatable, Sendable {
     package var warnings: [String] = []
     /// How many of this node's clients would lose access to a room that they are in. Only for a dry run.
     package var clientsLosingRooms: Int?
-    /// A description of each room prefix that would keep fewer messages. Only for a dry run.
-    package var shortenedRetention: [String]?
+    /// What would be deleted, or kept for a shorter time. Only for a dry run.
+    package var losses: [String]?
 
     private enum CodingKeys: String, CodingKey {
         case node, error, obstacle, applied, warnings
         case waitingForMajority = "waiting_for_majority"
         case waitingForRestart = "waiting_for_restart"
         case clientsLosingRooms = "clients_losing_rooms"
-        case shortenedRetention = "shortened_retention"
+        case losses = "shortened_retention"
     }
 
     package init(node: String, error: String? = nil) { (self.node, self.error) = (node, error) }

@@ -30,20 +30,21 @@ package final class ConfigurationReload: Sendable {
     package func run() -> ReloadReport {
         reloadLock.withLock { _ in
             let (report, plan) = check()
-            guard let plan else {
-                let reason = report.error?.replacing("\n", with: "; ") ?? ""
-                live.noteReload(of: .configuration, failure: reason)
-                logger.error(
-                    "the new configuration was rejected, keeping the old one",
-                    metadata: ["reason": "\(reason)"]
-                )
-                return report
-            }
-            live.commit(plan)
-            live.noteReload(of: .configuration, failure: report.obstacle.map(ConfigurationReload.explain))
-            log(report)
+            apply(report, plan)
             return report
         }
+    }
+
+    private func apply(_ report: ReloadReport, _ plan: LiveSettings.Plan?) {
+        guard let plan else {
+            let reason = report.error?.replacing("\n", with: "; ") ?? ""
+            live.noteReload(of: .configuration, failure: reason)
+            logger.error("the new configuration was rejected, keeping the old one", metadata: ["reason": "\(reason)"])
+            return
+        }
+        live.commit(plan)
+        live.noteReload(of: .configuration, failure: report.obstacle.map(ConfigurationReload.explain))
+        log(report)
     }
 
     /// Returns what `run` would report, and the configuration that the node would then run with, which is nil if the
@@ -53,15 +54,49 @@ package final class ConfigurationReload: Sendable {
         return (report, plan?.running.current)
     }
 
-    /// Reloads the file whenever it has changed, until the task is cancelled.
+    /// Reloads the file whenever it has changed and settled, until the task is cancelled.
     package func watch(_ path: String) async throws {
-        var changes = FileChanges([path])
-        // The file may have changed since the node read it.
-        if (try? load()) != live.current { run() }
+        var file = SettlingFile()
+        let writers = WriterWatch(path)
+        var isFirst = true
         while true {
-            try await Task.sleep(for: FileChanges.interval)
-            if changes.notice([path]) { run() }
+            try await Task.sleep(for: SettlingFile.pollInterval)
+            if writers.hasWriter() { file = SettlingFile() }
+            let version = FileChanges.version(of: path)
+            guard file.settles(at: version) else { continue }
+            // The first version is usually the one that the node has started with.
+            if exchange(&isFirst, with: false), (try? load()) == live.current { continue }
+            runUnattended { FileChanges.version(of: path) == version }
         }
+    }
+
+    /// Like `run`, but leaves a file to the operator if it could do harm by being incomplete.
+    ///
+    /// - Parameter isUnchanged: whether the file that was read is still the one that had settled.
+    func runUnattended(isUnchanged: () -> Bool) {
+        reloadLock.withLock { _ in
+            let (report, plan) = check()
+            guard isUnchanged() else { return }
+            guard let reason = plan.flatMap(objection) else { return apply(report, plan) }
+            live.noteReload(of: .configuration, failure: reason)
+            logger.warning("the new configuration was not applied: \(reason)")
+        }
+    }
+
+    private func objection(to plan: LiveSettings.Plan) -> String? {
+        func clause(_ start: String, _ items: [String]) -> String? {
+            let more = items.count > 5 ? "; and \(items.count - 5) more" : ""
+            return items.isEmpty ? nil : "\(start) (\(items.prefix(5).joined(separator: "; "))\(more))"
+        }
+        let (former, new) = (live.running, plan.running.current)
+        let missing =
+            MissingRestrictions.ofRooms(from: former, to: new)
+            + MissingRestrictions.ofCredentials(from: live.current, to: plan.file)
+        let clauses: [String] = [
+            clause("would lose data", ReloadLosses(from: former, to: new).lines), clause("drops restrictions", missing),
+        ].compactMap { $0 }
+        return clauses.isEmpty
+            ? nil : "the file waits for `vencejo reload`, because it \(clauses.joined(separator: " and "))"
     }
 
     /// Loads and validates the file without applying it. The plan is nil if the file has errors.

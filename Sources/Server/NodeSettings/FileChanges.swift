@@ -3,7 +3,7 @@ import Logging
 
 /// Reloads files when they have changed, such as keys and certificates that other programs renew.
 package struct FileChanges: Sendable {
-    static let interval = Duration.seconds(5)
+    private static let interval = Duration.seconds(5)
 
     /// The versions that are in use. Nil after a failure, whose cure (such as chmod) need not change the files.
     private var last: [[Int]]?
@@ -47,14 +47,8 @@ package struct FileChanges: Sendable {
         }
     }
 
-    /// Returns whether a file has changed since the last call.
-    mutating func notice(_ paths: [String]) -> Bool {
-        let now = paths.map(FileChanges.version)
-        return exchange(&last, with: now) != now
-    }
-
     /// Changes with the file's content.
-    private static func version(of path: String) -> [Int] {
+    static func version(of path: String) -> [Int] {
         var status = stat()
         guard stat(path, &status) == 0 else { return [] }
         return [

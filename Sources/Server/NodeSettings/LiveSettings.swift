@@ -42,7 +42,7 @@ package final class LiveSettings: Sendable {
         let outcome: Outcome
         let running: RunningConfiguration
         let warnings: [String]
-        fileprivate let file: ClusterConfiguration
+        let file: ClusterConfiguration
         fileprivate let changes: [@Sendable () -> Void]
     }
 

@@ -7,7 +7,6 @@ import NodeMonitoring
 import NodeSettings
 import PeerProtocol
 import Primitives
-import Rooms
 import Sessions
 
 /// Answers an operator's `POST /reload`.
@@ -42,8 +41,8 @@ struct ReloadRequest: Sendable {
         return NodeWarnings.ineffectiveSettings(at: level, configuration)
     }
 
-    /// The dry run: reports what a reload would do, including how many clients would lose access and which rooms would
-    /// keep fewer messages.
+    /// The dry run: reports what a reload would do, including how many clients would lose access and which data would
+    /// be lost.
     private func preview() async -> ReloadReport {
         var (report, running) = reload.dryRun()
         guard let running else { return report }
@@ -55,40 +54,12 @@ struct ReloadRequest: Sendable {
                 ?? 0
         }
         let shared = SharedSettings(running)
-        let current = backplane.agreement?.agreed?.namespaces ?? NamespaceTable(setup.live.running)
         report.clientsLosingRooms = losses
         if running.cluster.mode != .standalone {
             report.waitingForMajority = backplane.agreement?.awaitingMajority(of: shared) ?? []
         }
         report.warnings += levelWarnings(for: running)
-        report.shortenedRetention = shared.namespaces.shortenings(from: current)
+        report.losses = ReloadLosses(from: setup.live.running, agreed: backplane.agreement?.agreed, to: running).lines
         return report
-    }
-}
-
-extension NamespaceTable {
-    /// Describes each prefix for which this table keeps fewer messages than `current`. The prefixes of both tables are
-    /// compared, because adding or removing a namespace changes which namespace the rooms with its prefix belong to.
-    func shortenings(from current: NamespaceTable) -> [String] {
-        let prefixes = Set((policies + current.policies).map(\.prefix)).sorted { $0.lexicographicallyPrecedes($1) }
-        return prefixes.compactMap { (prefix: [UInt8]) -> String? in
-            let old = current.policy(for: RoomName(prefix))
-            let new = policy(for: RoomName(prefix))
-            // Skips rooms that were not stored, and the `$webhook:` rooms, which the node keeps for its own use.
-            guard old.deliveryClass.isLogged, !prefix.starts(with: "$webhook:".utf8) else { return nil }
-            let name = SettingText.quote(String(decoding: prefix, as: UTF8.self))
-            guard new.deliveryClass.isLogged else { return "\(name): no longer stored" }
-            var changes: [String] = []
-            func compare(_ key: String, _ limit: KeyPath<NamespacePolicy, UInt64>, _ text: (UInt64) -> String) {
-                let before = old[keyPath: limit]
-                let after = new[keyPath: limit]
-                guard after > 0, before == 0 || after < before else { return }
-                changes.append("\(key) from \(before == 0 ? "unlimited" : text(before)) to \(text(after))")
-            }
-            compare("time", \.retentionMilliseconds) { SettingText.duration(.milliseconds($0)) }
-            compare("count", \.retentionCount) { String($0) }
-            compare("bytes", \.retentionBytes) { SettingText.size(Int(clamping: $0)) }
-            return changes.isEmpty ? nil : "\(name): \(changes.joined(separator: ", "))"
-        }
     }
 }

@@ -272,7 +272,7 @@ package struct NodeCauses {
 
     package func reloads(_ failures: [(subject: LiveSettings.Subject, reason: String)]) -> [Cause] {
         failures.map { failure in
-            let cure = failure.subject == .configuration ? "Correct that, and reload" : "It tries again by itself"
+            let cure = failure.subject == .configuration ? "Check the file, and reload" : "It tries again by itself"
             let text = "\(node) cannot reload its \(failure.subject.rawValue): \(failure.reason). \(cure)"
             return Cause(.warning, text, see: "ReloadFailed")
         }

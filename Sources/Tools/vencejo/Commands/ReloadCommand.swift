@@ -19,7 +19,7 @@ struct ReloadCommand: AsyncParsableCommand {
     /// The most items that are printed of each list in a node's report.
     private static let shownMax = 20
 
-    @Flag(help: "Change nothing, and also show how many clients would lose a room, and which retention would shorten.")
+    @Flag(help: "Change nothing, and also show how many clients would lose a room, and which data would be lost.")
     var dryRun = false
 
     @Flag(name: .long, help: "Print the nodes' answers, as JSON.")
@@ -82,7 +82,7 @@ struct ReloadCommand: AsyncParsableCommand {
         // at all (`RunningConfiguration`). `obstacle` says why the node could not reload them.
         add("the application's settings need a restart", report.obstacle ?? "")
         add("clients that would lose a room", report.clientsLosingRooms.map { String($0) } ?? "")
-        add("retention would shorten", list(report.shortenedRetention ?? [], separator: "; "))
+        for loss in report.losses ?? [] { add("would lose data", loss) }
         add("warning", list(report.warnings, separator: "\n  warning: "))
         return lines
     }

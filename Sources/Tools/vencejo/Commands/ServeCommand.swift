@@ -43,7 +43,13 @@ struct ServeCommand: AsyncParsableCommand {
     )
     var join: [String] = []
 
-    @Flag(name: .long, help: "Reload the configuration file within seconds of each change.")
+    @Flag(
+        name: .long,
+        help: """
+            Reload the configuration file once a change has settled. A file that loses data or drops a restriction \
+            waits for `vencejo reload`.
+            """
+    )
     var watchConfig = false
 
     @Flag(name: .long, help: .hidden)
