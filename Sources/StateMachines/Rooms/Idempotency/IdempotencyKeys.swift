@@ -4,8 +4,8 @@ import Primitives
 /// A queue of idempotency keys, oldest first, in which a key can be looked up.
 ///
 /// A busy room has millions, so they are packed into blocks. A write during a snapshot copies one block and the hash
-/// table, and expiry frees whole blocks. Each key links to the previous one in its bucket. A link to a key that has left
-/// the queue ends the chain, so a removal need not touch the table.
+/// table, and expiry frees whole blocks. Each key links to the previous one in its bucket. A link to a key that has
+/// left the queue ends the chain, so a removal need not touch the table.
 struct IdempotencyKeys: Sendable {
     struct Key {
         var user: UserKey

@@ -98,7 +98,8 @@ import Tokens
 
     @Test func `each shared setting that differs is named with both values, unless it may be a secret`() async throws {
         let text = """
-            keys = { max_memory = '2MiB', max_memory_policy = 'allkeys-lru', ack = 'owner', script_instructions = 2000000 }
+            keys = { max_memory = '2MiB', max_memory_policy = 'allkeys-lru', ack = 'owner', \
+            script_instructions = 2000000 }
             limits = { rooms_per_partition = 16, producers_per_room = 2, idempotency_memory = '3MiB' }
             namespace = [{ prefix = '', priority = 'low', message_ttl = '5s', retention = { count = 6, bytes = 7168 } }]
             key_category = [{ prefix = 'a', ttl = '8s', max_ttl = '9s', ttl_spread = 10, patterns = ['a*'] }]
