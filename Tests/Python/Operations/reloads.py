@@ -464,12 +464,33 @@ def majority(starter):
 
 
 def watched(starter):
-    """As in a pod whose ConfigMap has changed."""
+    """A node applies a changed file by itself, but neither half of one, nor one that loses data."""
     starter.start_node = lambda _: starter.nodes.update({0: starter.spawn(PROGRAM, "serve", *options)})
     options = ("--node", "n1", "--watch-config")
     serve(starter)
-    starter.configure(namespace("new:", 'class = "best_effort"'))
-    until(lambda: not starter.call_api("publish", channel="new:1", data=1)["result"].get("offset"), "the new namespace")
+
+    def is_public(room):
+        return join(starter, room).answer["type"] != "error"
+
+    starter.configure(namespace("first:"), namespace("second:"))
+    whole = (starter.folder / "cluster.toml").read_text()
+    starter.configure()
+    with open(starter.folder / "cluster.toml", "w") as file:
+        written, start, rest = whole.partition(namespace("second:"))
+        file.write(written)
+        file.flush()
+        time.sleep(8)
+        assert is_public("first:1"), "the writer has not finished"
+        file.write(start + rest)
+    until(lambda: not is_public("second:1"), "the new namespaces", pause=0.5)
+
+    starter.configure(namespace("first:", 'class = "best_effort"'))
+    status = partial(starter.run, "vencejo", "status", check=False)
+    until(lambda: "waits for `vencejo reload`" in status(), status, pause=0.5)
+    assert 'rooms "first:": no longer stored' in status() and not is_public("second:1")
+    assert 'would lose data: rooms "first:"' in starter.run("vencejo", "reload", "--dry-run")
+    starter.run("vencejo", "reload")
+    assert is_public("second:1") and "waits for" not in status()
 
 
 def level_memory(starter):

@@ -200,7 +200,7 @@ class Release:
         helm("--set replicas=0")
         self.await_stop()
         shell("kubectl delete pvc --selector app=vencejo")
-        helm(f"--set 'restore.args={{{next(Path('volumes').glob('*/*.backup')).name}}}'")
+        helm(f"--set 'restore.args={{--as-replacement,{next(Path('volumes').glob('*/*.backup')).name}}}'")
         complete("vencejo-restore")
         helm()
         self.settle(3)

@@ -333,6 +333,24 @@ def outbox_removed_by_a_reload(shop: Shop) -> None:
     until(lambda: f"n{reader + 1} should read it" in status(), status, 60, pause=2)
 
 
+def restored_copy(shop: Shop) -> None:
+    """A copy leaves the original's rows alone until it is activated."""
+    shop.settings["admin.password"] = "an-admin-password-of-the-tests"
+    shop.open()
+    shop.run("vencejo", "backup", "--to", "all.backup")
+    shop.kill(erase=True)
+    shop.commit("orders", 1, 2)
+    restore = ["vencejo", "restore", "all.backup", "--node", "n1"]
+    assert "the table vencejo_outbox" in shop.run(*restore, check=False)
+    shop.run(*restore, "--as-copy")
+    shop.start()
+    shop.publish("other", "the partitions have owners")
+    time.sleep(2)
+    same(shop.waiting(), 2)
+    shop.run("vencejo", "activate")
+    shop.await_messages("orders", [1, 2])
+
+
 def pgbouncer(shop: Shop) -> None:
     shop.database.start_bouncer()
     shop.open(url=shop.database.url(port=BOUNCER_PORT), batch_size=2)
@@ -612,7 +630,7 @@ if __name__ == "__main__":
     drills += [low_level, faults, long_outage, reused_ids, standby, switch_over, unreadable_row, locked_row]
     drills += [without_trigger, reader_without_outbox, oversized_row, unanswered_statement, unlogged_partition]
     drills += [erased_failed_rows, failed_row_in_a_new_cluster, erased_invalid_edit, migration_on_a_standby]
-    drills += [outbox_removed_by_a_reload, *migrations.DRILLS, *triggers.DRILLS]
+    drills += [restored_copy, outbox_removed_by_a_reload, *migrations.DRILLS, *triggers.DRILLS]
     main(
         {"manual": (manual, lambda: Page("web/postgres-outbox.md"))}
         | {drill.__name__: (drill, Region) for drill in (redis_mode, no_library)}

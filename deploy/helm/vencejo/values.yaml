@@ -23,7 +23,8 @@ config: |
   # subscribe_roles = ["member"]
   # publish_roles = ["member"]
 # Instead of restarting, the pods reload a changed `config` once Kubernetes has updated their file. Settings that need a
-# restart then wait for `kubectl rollout restart`.
+# restart then wait for `kubectl rollout restart`. A change that loses data or drops a restriction waits for
+# `vencejo reload`.
 reloadConfig: false
 
 # More variables, such as VENCEJO_CLUSTER_ID. A map is used as `valueFrom`, and null removes a variable.
@@ -97,7 +98,9 @@ backup:
   storageClass: ""
 
 restore:
-  args: []  # Files on the backup volume, and options of `vencejo restore`. No node runs while this is set.
+  # Files on the backup volume, and options of `vencejo restore`: --as-replacement or --as-copy is required if `config`
+  # names an outbox, a webhook or a hook. No node runs while this is set.
+  args: []
 
 # A PodMonitor and alert rules for the Prometheus Operator.
 monitoring:

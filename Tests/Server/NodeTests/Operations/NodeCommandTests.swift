@@ -1,6 +1,7 @@
 import Admin
 import EventLoops
 import Glibc
+import PeerProtocol
 import Primitives
 import TestKit
 import Testing
@@ -130,6 +131,29 @@ import Tokens
             }
             #expect(await days() == 73_000, "nor does a takeover")
             #expect(await days(after: "undo=1", "for=1d") == 1)
+        }
+    }
+
+    @Test func `a node is isolated while the cluster's records say so, also after a restart`() async throws {
+        let scene = try NodeScene()
+        let text = "cluster = { mode = 'standalone', partitions = 1 }"
+        try await scene.serve(scene.setup(text), awaitsCluster: true) { report in
+            #expect(!report.node.setup.isolation.isOn)
+            _ = await report.node.records.change([.isolation(true)])
+            #expect(report.node.setup.isolation.isOn)
+        }
+        try await scene.serve(scene.setup(text), awaitsCluster: true) { report in
+            let node = report.node
+            let isIsolated = try await eventually { node.setup.isolation.isOn }
+            #expect(isIsolated && !node.mayDialRegion)
+            let control = NodeControl(
+                members: node.members,
+                records: node.records,
+                inboxes: node.inboxes,
+                report: report
+            )
+            await expect([("activate", "done("), ("activate", "done(")]) { await control.run($0, $1) }
+            #expect(node.setup.isolation.refusal == nil && node.mayDialRegion)
         }
     }
 
