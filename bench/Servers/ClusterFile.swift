@@ -2,6 +2,9 @@
 /// that would only throttle a benchmark are off. All other settings have the server's defaults, so that the figures are
 /// those of the product as shipped.
 struct ClusterFile {
+    /// For admin ports beyond loopback.
+    static let adminPassword = "only good for benchmarks"
+
     struct Node {
         var id: String
         var host = loopbackHost
@@ -144,6 +147,7 @@ struct ClusterFile {
 
                 [admin]
                 host = "0.0.0.0"
+                password = "\(ClusterFile.adminPassword)"
 
                 """
         }

@@ -34,7 +34,8 @@ def on(node: int, command: str) -> str:
 
 def fetch(node: int, port: int, path: str, body: dict | None = None, **headers: str) -> str:
     link = HTTPConnection(f"10.0.0.{node}", port, timeout=20)
-    return exchange(link, path, body, {"Host": "localhost", **headers})[1]
+    login = {"Authorization": f"Bearer {KEY}"} if port == 9000 else {}
+    return exchange(link, path, body, {"Host": "localhost", **login, **headers})[1]
 
 
 def http(node: int, port: int, path: str, body: dict | None = None) -> dict[str, Any]:
@@ -231,7 +232,8 @@ def configure() -> None:
     settings: dict[str, object] = {
         "cluster.partitions": 8, "cluster.threads": 1, "cluster.busy_polling": False,
         "cluster.secret": "a secret that is only good for drills", "admin.host": "0.0.0.0",
-        "auth.api_key": KEY, "auth.allow_anonymous_on_public": True, "log.wal_file_size": "4MiB",
+        "admin.password": KEY, "auth.api_key": KEY, "auth.allow_anonymous_on_public": True,
+        "log.wal_file_size": "4MiB",
     }
     if DRILL == "link-tls":
         shell("openssl req -x509 -newkey ed25519 -nodes -subj /CN=drill -days 90 -keyout key.pem -out tls.pem")

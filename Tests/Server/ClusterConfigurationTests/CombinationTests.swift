@@ -33,6 +33,10 @@ import Testing
             cluster.id = '01234567-89AB-cdef-0123-456789abcdef' =>
             cluster.id = '0123456789abcdef0123456789abcdeg' => id
             admin.host = 'a:1' => host
+            admin.host = '::' => password
+            admin.host = 'admin.internal' => password
+            admin.host = '::1' =>
+            admin.host = '*'; node = [{ id = 'a', data_dir = 'd', admin_port = 0 }] =>
             admin = { host = '*', password = <16>, read_password = <15> } => read_password
             admin = { host = '0.0.0.0', password = <15> } => password
             admin.own_roles = ['o'] => own_roles
@@ -108,7 +112,7 @@ import Testing
             cluster.secret = <16>; auth.token_secret = <16> =>
             cluster = { secret = <16>, secondary_secret = <15> }; auth.token_secret = <15> => secondary_secret \
             token_secret
-            cluster.mode = 'standalone'; auth.default_access = 'deny'; admin.host = '::' => required tls
+            cluster.mode = 'standalone'; auth.default_access = 'deny'; admin = { host = '::', password = <16> } => required tls
             """
         try check(after: Self.exposed, beyondLoopback)
         let namespace = """
@@ -186,7 +190,6 @@ import Testing
     @Test("questionable settings get a warning, which begins with the setting")
     func warnings() throws {
         let table = """
-            admin.host = '::' => admin.host
             admin = { host = '::', read_password = <16> } =>
             cluster = { replication_factor = 4, secondary_secret = 's ' } => cluster.secondary_secret \
             cluster.replication_factor

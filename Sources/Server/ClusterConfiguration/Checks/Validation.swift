@@ -10,6 +10,7 @@ extension ClusterConfiguration {
         validateNodes(&problems)
         if reader == .node {
             validateExposure(&problems)
+            validateAdminExposure(&problems)
             validateEncryption(&problems)
             validateWebhookSecrets(&problems)
         }
@@ -158,6 +159,18 @@ extension ClusterConfiguration {
                 )
             }
         }
+    }
+
+    private func validateAdminExposure(_ problems: inout ProblemList) {
+        // An invalid host is already reported.
+        guard admin.host == "*" || HostText.refusal(admin.host) == nil, !Node.isLoopback(admin.host),
+            !admin.isProtected, nodes.contains(where: { $0.adminPort != 0 })
+        else { return }
+        problems.add(
+            "admin.password",
+            "must be set, because the admin port listens on \(admin.host) and accepts commands; set "
+                + "VENCEJO_ADMIN_PASSWORD, or admin.host = \"127.0.0.1\""
+        )
     }
 
     private func validateEncryption(_ problems: inout ProblemList) {
@@ -486,12 +499,6 @@ extension ClusterConfiguration {
             namespaces.contains(where: { $0.anonymousSubscribe || $0.anonymousPublish })
         {
             warnings.append("auth.allow_anonymous_on_public: clients without a token are served beyond loopback")
-        }
-        if !ClusterConfiguration.Node.isLoopback(admin.host), !admin.isProtected {
-            warnings.append(
-                "admin.host = \(SettingText.quote(admin.host)): whoever reaches the admin port may send commands; set "
-                    + "admin.password"
-            )
         }
         return warnings
     }
