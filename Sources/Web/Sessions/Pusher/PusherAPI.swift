@@ -151,7 +151,11 @@ final class PusherAPI {
         guard let call = sessionCall(.disconnect, "user", app.qualified(user: id)) else {
             throw PusherError("the user is too long")
         }
-        run([call]) { [self] _ in respond(PusherResponse.empty) }
+        run([call]) { [self] _ in
+            guard !unreached.isEmpty else { return respond(PusherResponse.empty) }
+            let nodes = unreached.sorted().joined(separator: ", ")
+            fail(.serviceUnavailable, "the user may still be connected to \(nodes), which did not answer: try again")
+        }
     }
 
     // MARK: Channels
@@ -280,7 +284,7 @@ final class PusherAPI {
         for case .sessions(_, let report) in results { unreached.formUnion(report.unreached) }
     }
 
-    /// A node that is down must not make the API fail on the others, so the response only names it.
+    /// A node that is down must not make a query fail on the others, so the response only names it.
     private func respond(_ body: [UInt8]) {
         request.respond(.ok, body: PusherResponse.naming(unreached: Array(unreached), in: body))
     }

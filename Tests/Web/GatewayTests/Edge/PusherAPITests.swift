@@ -15,12 +15,16 @@ import Testing
         private let rooms: [[UInt8]]
         private var answers: [() -> Void] = []
         private(set) var scans = 0
+        var silent: [String] = []
 
         init(_ channels: [String]) { rooms = channels.map { Array("p:\($0)".utf8) } }
 
         func ask(_ call: SessionCall, _ done: @escaping (Result<SessionReport, ClientError>) -> Void) {
-            guard case .channels(let text) = call.action, let pattern = ChannelPattern(text) else { return }
             var report = SessionReport()
+            report.unreached = silent
+            guard case .channels(let text) = call.action, let pattern = ChannelPattern(text) else {
+                return answers.append { [report] in done(.success(report)) }
+            }
             for room in rooms where pattern.matches(room[...]) { report.count(1, in: room) }
             let result: Result<SessionReport, ClientError> =
                 report.rooms.count > 150 ? .failure(ClientError(code: 107, message: "too many")) : .success(report)
@@ -60,6 +64,15 @@ import Testing
 
     private func event(for channels: [String]) -> String {
         "{'name':'a','data':'1','channels':\(channels),'info':'subscription_count'}"
+    }
+
+    @Test("terminate_connections fails beside a silent node, which a query only names")
+    func silentNode() throws {
+        let (node, crowd, path) = (makeNode(), Crowd([]), "/apps/1/users/7/terminate_connections")
+        try send(path, body: "{}", to: node, among: crowd).gets(" 200 ")
+        crowd.silent = ["n3"]
+        try send(path, body: "{}", to: node, among: crowd).gets(" 503 …still be connected to n3")
+        try send("/apps/1/channels/a", to: node, among: crowd).gets(" 200 …'unreached':['n3']")
     }
 
     @Test("named channels are counted in one scan, however many others are occupied")
