@@ -46,7 +46,7 @@ package struct AdminAccess: Sendable {
 
         /// Whoever may have been revoked can only read the node's status, or found the cluster that it waits for.
         fileprivate func limit(_ sender: Sender?, _ head: HTTPRequestHead) -> Sender? {
-            guard let sender, revocations() == nil, !head.isPath("/bootstrap") else { return sender }
+            guard let sender, revocations()?.isComplete != true, !head.isPath("/bootstrap") else { return sender }
             return Sender(permission: .read, user: sender.user)
         }
 

@@ -77,6 +77,8 @@ extension NodeService {
 
         let isStandalone = configuration.mode == .standalone
         let report = NodeReport(node: node, shards: loops, redis: redis)
+        let revocations = followRedisRevocations(node, report)
+        parts.add(.fence) { revocations.cancel() }
         let sessions = ClusterSessions(
             setup,
             identity: node.identity.text,

@@ -8,7 +8,7 @@ struct RunningParts {
         case listeners
         /// Stops after the clients have gone, so that operators can watch the drain.
         case admin
-        /// The watch for a takeover, in Redis mode.
+        /// The tasks that look in Redis for a takeover or for revocations.
         case fence
         /// The connections to an external Redis, in Redis mode.
         case redis

@@ -42,6 +42,13 @@ package final class TakeoverRun: Sendable {
         }
     }
 
+    /// Copies the revocations from Redis into the cluster. Returns false if the node has no connection to Redis.
+    package func copyRevocations() async throws -> Bool {
+        guard let redis = await node.source() else { return false }
+        try await RedisRooms(redis, node) { _ in }.copyRevocations()
+        return true
+    }
+
     private func run() async {
         do {
             try await finish()

@@ -5,8 +5,11 @@ package struct Revocations: Sendable {
     package let table: RevocationTable
     /// Rows that have ended by this time do not count.
     private let now: Timestamp
+    /// False until the node has read the revocations in Redis, if it has any there. No token is trusted until then.
+    package let isComplete: Bool
 
-    package init(_ table: RevocationTable = RevocationTable(), at now: Timestamp = 0) {
+    package init(_ table: RevocationTable = RevocationTable(), at now: Timestamp = 0, isComplete: Bool = true) {
+        self.isComplete = isComplete
         self.table = table
         self.now = now
     }

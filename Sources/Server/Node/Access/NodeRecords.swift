@@ -61,6 +61,8 @@ final class NodeRecords: @unchecked Sendable {
     /// They wait for this node's change in progress, which they would otherwise all compete with.
     private var waitingRevocations: [Revocation] = []
     private var isRevoking = false
+    /// During a takeover, the revocations in Redis have been added since this node started.
+    private var hasRedisRevocations = false
     private var file = RecordsFile()
     private var level = FeatureLevel.initial
     private var isSaving = false
@@ -161,7 +163,23 @@ final class NodeRecords: @unchecked Sendable {
         backups.withLock { $0 = history }
         shareUsage()
         shareIsolation()
-        if revocations.withLock({ $0.table.digest }) != known.revocations.digest { shareRevocations() }
+        let shared = revocations.withLock { $0 }
+        if shared.table.digest != known.revocations.digest || shared.isComplete != hasAllRevocations {
+            shareRevocations()
+        }
+    }
+
+    private var hasAllRevocations: Bool { hasRedisRevocations || known[Takeover.name] == nil }
+
+    /// The revocations in Redis have been adopted, so the shards may accept tokens. Called on any thread.
+    func noteRedisRevocations() {
+        inboxes.post(
+            .call { [self] _ in
+                hasRedisRevocations = true
+                shareRevocations()
+            },
+            to: 0
+        )
     }
 
     private func shareIsolation() {
@@ -178,7 +196,7 @@ final class NodeRecords: @unchecked Sendable {
 
     private func shareRevocations() {
         let now = WallClock.now()
-        let revocations = Revocations(known.revocations, at: now)
+        let revocations = Revocations(known.revocations, at: now, isComplete: hasAllRevocations)
         // Those that end within a second of each other are dropped together.
         nextRevocationEnd = known.revocations.earliestExpiry(after: now).map { max($0, now + 1000) }
         self.revocations.withLock { $0 = revocations }

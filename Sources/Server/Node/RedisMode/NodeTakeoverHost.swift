@@ -10,6 +10,7 @@ import Primitives
 import RESP
 import RedisTakeover
 import Rooms
+import Synchronization
 
 /// Connects `TakeoverRun` to a node's records, log and Redis adapter.
 struct NodeTakeoverHost: TakeoverHost {
@@ -56,6 +57,31 @@ struct NodeTakeoverHost: TakeoverHost {
 extension RedisBridge: TakeoverSource {}
 
 extension NodeService {
+    /// During a takeover, a node refuses tokens until it has copied the revocations from Redis. Every node does that
+    /// after it has left Redis mode, so none that it has confirmed there is missed.
+    static func followRedisRevocations(_ node: NodeRuntime, _ report: NodeReport) -> Task<Void, any Error> {
+        let run = TakeoverRun(NodeTakeoverHost(node: node, report: report))
+        return Task {
+            var failures = 0
+            // A node that joins learns of the takeover from its cluster.
+            while !node.records.areKnown.load(ordering: .acquiring) { try await Task.sleep(for: .milliseconds(20)) }
+            while await node.takeover.record() != nil {
+                do {
+                    if try await run.copyRevocations() { break }
+                    try await Task.sleep(for: .milliseconds(20))
+                } catch {
+                    // The first attempts may come before the connection is up.
+                    failures += 1
+                    if failures == 10 {
+                        node.logger.warning("tokens are refused until the revocations are copied: \(error)")
+                    }
+                    try await Task.sleep(for: .milliseconds(200))
+                }
+            }
+            node.records.noteRedisRevocations()
+        }
+    }
+
     /// Returns the handler for `/takeover`.
     static func takeoverRoute(_ node: NodeRuntime, _ report: NodeReport) -> @Sendable (Bool) async -> TakeoverReport {
         let run = TakeoverRun(NodeTakeoverHost(node: node, report: report))

@@ -96,7 +96,7 @@ extension NodeService {
             logger: logger
         )
         for runtime in runtimes { runtime.watch(adapter, revocations: revocations) }
-        let follower = await revocations.follow()
+        let follower = try await revocations.follow()
         parts.add(.fence) {
             watch.cancel()
             follower.cancel()

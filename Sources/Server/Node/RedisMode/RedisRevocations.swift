@@ -15,9 +15,9 @@ import Synchronization
 final class RedisRevocations: Sendable {
     private struct State {
         var log: RevocationLog
-        /// The revision that all shards are known to enforce.
-        var enforced: UInt64 = 0
-        var current = Revocations()
+        /// The revision that all shards are known to enforce. Nil before the first read.
+        var enforced: UInt64?
+        var current = Revocations(isComplete: false)
     }
 
     private let bridge: RedisBridge
@@ -38,8 +38,9 @@ final class RedisRevocations: Sendable {
     var lastRead: Instant { Instant(nanoseconds: lastReadStart.load(ordering: .acquiring)) }
 
     /// Reads the revocations if Redis is reachable. Returns a task that keeps doing so, because a node misses
-    /// announcements while it is disconnected.
-    func follow() async -> Task<Void, any Error> {
+    /// announcements while it is disconnected. The shards refuse tokens until the first read has succeeded.
+    func follow() async throws -> Task<Void, any Error> {
+        for shard in shards { _ = try await shard.loop.loop.submit { shard.use(self.current) }.get() }
         if await bridge.status().isUp { try? await refresh() }
         return Task {
             var isFailing = false
@@ -102,7 +103,7 @@ final class RedisRevocations: Sendable {
             postdated.merge(found, uniquingKeysWith: max)
         }
         let extensions = state.withLock { [postdated] state in
-            state.enforced = max(state.enforced, revision)
+            state.enforced = max(state.enforced ?? 0, revision)
             return postdated.compactMap { state.log.extend($0.key, to: $0.value) }
         }
         guard !extensions.isEmpty else { return }

@@ -73,6 +73,7 @@ final class ClientAuthenticator {
             throw TokenRefusal(.mismatch, "the token is for another connection: client", remedy: .newToken)
         }
         guard !revocations.cover(claims.user, since: claims.issued) else { throw TokenRefusal.revoked }
+        guard revocations.isComplete else { throw TokenRefusal.unchecked }
         return claims
     }
 
@@ -160,6 +161,11 @@ extension TokenRefusal {
     /// Token authentication is not configured.
     fileprivate static let withoutKeys = TokenRefusal(.key, "this server has no keys for tokens")
     static let revoked = TokenRefusal(.revoked, "the user's tokens are revoked")
+    fileprivate static let unchecked = TokenRefusal(
+        .revoked,
+        "this node has not read the revocations from Redis yet",
+        remedy: .retryLater
+    )
 
     /// The token may be one that the application uses for something else.
     var isForeign: Bool {

@@ -64,13 +64,47 @@ extension RealProcesses {
             return offsets
         }
 
+        /// Waits until ann is refused for this reason. False if she is admitted meanwhile.
+        private static func isRefused(by nodes: ContractDeployment, because reason: String) async throws -> Bool {
+            var wasAdmitted = false
+            let isSeen = try await eventually(within: 20) {
+                do {
+                    _ = try await nodes.connect(0)
+                    wasAdmitted = true
+                    return true
+                } catch {
+                    return "\(error)".contains(reason)
+                }
+            }
+            return isSeen && !wasAdmitted
+        }
+
+        @Test("a node that starts while Redis is down refuses tokens, in a takeover too", arguments: [false, true])
+        func unreadRevocations(isTakeover: Bool) async throws {
+            var options = ContractDeployment.Kind.redis.options
+            options.nodes = 1
+            try await ContractDeployment.run(options) { nodes in
+                if isTakeover {
+                    #expect(try await Self.takeover(nodes.cluster, "begin").exit == .code(0))
+                    try await Self.restart(0, nodes.cluster)
+                }
+                await nodes.cluster.kill(0)
+                let redis = try #require(nodes.cluster.redis)
+                redis.kill()
+                try nodes.cluster.start(0, environment: isTakeover ? Self.own : [:])
+                #expect(try await Self.isRefused(by: nodes, because: "has not read the revocations"))
+                try redis.start()
+                #expect(try await eventually(within: 40) { (try? await nodes.connect(0)) != nil })
+            }
+        }
+
         @Test("a revocation in Redis mode survives a restart and the takeover", .timeLimit(.minutes(2)))
         func revocations() async throws {
             var options = ContractDeployment.Kind.redis.options
             options.nodes = 1
             try await ContractDeployment.run(options) { nodes in
                 func isRefused() async throws -> Bool {
-                    try await eventually(within: 20) { (try? await nodes.connect(0)) == nil }
+                    try await Self.isRefused(by: nodes, because: "tokens are revoked")
                 }
                 #expect(try await nodes.succeeds("revoke", "ann"))
                 await nodes.cluster.kill(0)
@@ -79,6 +113,7 @@ extension RealProcesses {
                 #expect(try await Self.takeover(nodes.cluster, "begin").exit == .code(0))
                 try await Self.restart(0, nodes.cluster)
                 #expect(try await eventually(within: 20) { (try? await nodes.publish(0, "news")) != nil })
+                #expect(try await isRefused(), "before the takeover is finished")
                 #expect(try await Self.finish(nodes.cluster).exit == .code(0))
                 #expect(try await isRefused())
                 #expect(try await nodes.succeeds("revoke", "ann", "--undo"))
