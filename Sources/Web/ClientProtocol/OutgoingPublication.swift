@@ -24,6 +24,8 @@ package struct OutgoingPublication: Equatable, Sendable {
     package var change: OutgoingChange?
     /// An append may continue its bytes, which a reader of JSON cannot tell from `data`.
     package var repeatsBytes = false
+    /// Its reader needs no copy of the bytes in the tag `vencejo.b64data`.
+    package var omitsByteTag = false
     /// The size of the data that a dead letter had to leave out. Omitted if 0.
     var omittedBytes = 0
     /// It is for an SDK, which only shows some fields to the application.

@@ -165,7 +165,8 @@ extension OutgoingPublication {
         if let change { fields.message("change", 1003, &out, change.write) }
         var tags = self.tags
         // SDKs hide `b64data`, so a piece that ends inside a character would be missing from its text.
-        if form == .binary ? isTagged && (change != nil || repeatsBytes) : repeatsBytes, fields.format == .json {
+        let needsByteTag = form == .binary ? isTagged && (change != nil || repeatsBytes) : repeatsBytes
+        if needsByteTag, !omitsByteTag, fields.format == .json {
             let hasMembers = tags.contains(UInt8(ascii: "\""))
             let start: [UInt8] = hasMembers ? Array(tags.dropLast()) + [UInt8(ascii: ",")] : [UInt8(ascii: "{")]
             let member = Array(#""vencejo.b64data":""#.utf8) + Base64.standard.encode(Array(data))

@@ -1,13 +1,16 @@
 import ClientProtocol
+import HTTP
 
 /// The pushes of the Centrifugo client protocol.
 struct CentrifugoEncoding: PushEncoding {
     let format: ClientFormat
+    /// The client reads `b64data` itself, so it has declined the copy in the tag `vencejo.b64data`.
+    var omitsByteTag = false
     var name: String { format == .json ? "json" : "protobuf" }
     var batchesMessages: Bool { true }
 
     func append(_ publication: RoomPublication, to out: inout [UInt8]) {
-        let outgoing = publication.outgoing.tagged(withAttempt: publication.tagsAttempt)
+        let outgoing = tagged(publication.outgoing, withAttempt: publication.tagsAttempt)
         PushEncoder.appendPublication(channel: publication.room, outgoing, as: format, to: &out)
     }
 
@@ -29,14 +32,22 @@ struct CentrifugoEncoding: PushEncoding {
     }
 }
 
-extension OutgoingPublication {
-    /// Consumers that read the `attempt` field get a redelivery with the same tags as the first delivery.
-    func tagged(withAttempt: Bool) -> OutgoingPublication {
-        guard attempt > 0, !withAttempt else { return tagged }
-        var result = self
-        result.attempt = 0
+extension CentrifugoEncoding {
+    /// The encoding that the request which opens a connection asks for.
+    init(_ format: ClientFormat, for head: HTTPRequestHead) {
+        self.init(format: format, omitsByteTag: (try? head.queryFlag("omit_b64data_tag")) == true)
+    }
+
+    /// Adds the tags through which an SDK shows our fields to the application.
+    ///
+    /// - Parameter withAttempt: false for consumers that read the `attempt` field. They get a redelivery with the same
+    ///   tags as the first delivery.
+    func tagged(_ publication: OutgoingPublication, withAttempt: Bool = false) -> OutgoingPublication {
+        var result = publication
+        result.omitsByteTag = omitsByteTag
+        if !withAttempt { result.attempt = 0 }
         result = result.tagged
-        result.attempt = attempt
+        result.attempt = publication.attempt
         return result
     }
 }

@@ -116,7 +116,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         let edge = link.connection.edge
         let deadline = edge.now + edge.configuration.handshakeTimeout
         randomID = (edge.context.loop.randomNumber(), edge.context.loop.randomNumber())
-        super.init(link, client, CentrifugoEncoding(format: format))
+        super.init(link, client, CentrifugoEncoding(format, for: link.request.head))
         let upgrade = Upgrade(
             request: client.claims == nil && edge.authorizer != nil ? link.request.head : nil,
             outdated: client.outdated,

@@ -12,6 +12,7 @@ extension CommandHandler {
     var edge: ClientEdge { session.edge }
     var identity: Identity { session.identity }
     var format: ClientFormat { session.format }
+    var encoding: CentrifugoEncoding { session.form.encoding as? CentrifugoEncoding ?? .init(format: format) }
 
     func reply(_ id: UInt32, _ error: ClientError) { session.reply(id, error) }
     func send(_ body: (inout [UInt8]) -> Void) { session.send(body) }

@@ -109,10 +109,11 @@ final class RoomQueries: CommandHandler {
         }
         answer(query, bytes: bytes) { out in
             let isEditable = edge.namespaces[edge.namespaces.row(of: RoomName(request.channel))].settings.isEditable
+            let encoding = encoding
             let publications = fitting.map { publication in
                 var outgoing = edge.dispatcher.outgoing(publication, epoch: page.epoch)
                 if isEditable { outgoing.keepBytesExact(of: publication) }
-                return outgoing.tagged
+                return encoding.tagged(outgoing)
             }
             let next = request.next(after: fitting, of: page, isCut: fitting.count < selected.count)
             if request.isCall {

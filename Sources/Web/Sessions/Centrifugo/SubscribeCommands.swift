@@ -218,8 +218,8 @@ struct SubscribeCommands: CommandHandler {
         from rest: inout ArraySlice<Publication>,
         room: HubRoomID
     ) {
-        guard result.recovered else { return }
-        let queue = edge.queueBytes
+        guard result.recovered, !rest.isEmpty else { return }
+        let (queue, encoding) = (edge.queueBytes, encoding)
         var budget = min(queue / 4, queue / 2 - session.waitingBytes)
         result.publications.reserveCapacity(min(rest.count, max(0, budget) / 128))
         while let next = rest.first, next.body.count + 128 <= budget {
@@ -229,7 +229,7 @@ struct SubscribeCommands: CommandHandler {
             budget -= next.body.count + 128
             guard var outgoing = edge.dispatcher.outgoing(next, room: room, for: session) else { continue }
             outgoing.attempt = session.attempt(at: next.offset, in: room)
-            result.publications.append(outgoing.tagged(withAttempt: session.tagsAttempts))
+            result.publications.append(encoding.tagged(outgoing, withAttempt: session.tagsAttempts))
         }
     }
 }

@@ -103,6 +103,31 @@ import Testing
         sdk.gets("'b64data':'ww=='…'vencejo.version':'2','vencejo.b64data':'ww=='}")
     }
 
+    @Test("a client that declines the tag gets bytes once: live, in a history and in a recovery")
+    func declinedByteTag() {
+        let node = start()
+        let (sdk, raw) = (EdgePeer(node), EdgePeer(node, "GET /connection/websocket?omit_b64data_tag=true"))
+        raw.ask("'connect':{}", "'connect':{'client'")
+        for client in [sdk, raw] { client.ask("'subscribe':{'channel':'edit:a'}", "'subscribe':{") }
+        var body = MessageBody(payload: [0xC3], isJSON: false)
+        body.change = MessageChange(.append, of: 1)
+        node.broker.append(RoomName("edit:a"), body.encoded()[...])
+        node.settle()
+        let reads = [
+            "'history':{'channel':'edit:a','limit':5}",
+            "'subscribe':{'channel':'edit:a','recover':true,'epoch':'abc0','offset':1}",
+        ]
+        for read in [nil] + reads {
+            for client in [sdk, raw] {
+                guard let read else { break }
+                client.say("{'id':3,'unsubscribe':{'channel':'edit:a'}}")
+                client.say("{'id':4,\(read)}")
+            }
+            sdk.gets("'b64data':'ww=='…'vencejo.b64data':'ww=='")
+            raw.gets("'b64data':'ww=='…'vencejo.version':'2'", without: "vencejo.b64data")
+        }
+    }
+
     @Test("a Pusher client gets a change as an event of its own")
     func pusher() {
         var body = MessageBody(payload: [0xFF], isJSON: false)
