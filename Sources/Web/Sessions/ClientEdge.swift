@@ -241,7 +241,9 @@ package final class ClientEdge {
         }
         if case .failure(let error)? = request.filter { return error }
         var limit = min(request.limit ?? .max, configuration.historyPage)
-        if request.filter != nil, limit > 0 { limit = configuration.historyPage }
+        // Messages that are left out must not make the reply look like the end of the history.
+        let mayLeaveOut = request.filter != nil || pass.room == context.lifecycleRoom
+        if mayLeaveOut, limit > 0 { limit = configuration.historyPage }
         if request.isFolded {
             rooms.foldedHistory(token, pass, since: since, limit: limit, reverse: request.reverse)
         } else {

@@ -139,7 +139,7 @@ extension RESPEdge {
     }
 
     private func payload(of publication: Publication) -> ArraySlice<UInt8>? {
-        guard !publication.isStale(at: wall), let message = try? MessageBody(decoding: publication.body) else {
+        guard !publication.isWithheld(at: wall), let message = try? MessageBody(decoding: publication.body) else {
             return nil
         }
         return message.change == nil ? message.payload : message.notice(at: publication.offset)

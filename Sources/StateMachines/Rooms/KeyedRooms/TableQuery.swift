@@ -66,12 +66,13 @@ package struct TablePage: Equatable, Sendable {
 
     /// Answers a query from a table.
     package init(_ query: TableQuery, of table: KeyedTable, _ position: Position, at time: Timestamp) {
-        self.init(position: position, count: UInt64(table.count))
+        self.init(position: position, count: UInt64(table.count - Bookkeeping.count(in: table, at: time)))
         if query.isSingle {
             publications = table.publication(of: query.key[...], at: time).map { [$0] } ?? []
         } else if query.limit > 0 {
             (publications, next) = table.page(after: query.key[...], limit: query.limit, bytes: query.bytes, at: time)
         }
+        publications.removeAll { $0.isBookkeeping }
     }
 
     package func encode(into writer: inout ByteWriter) {

@@ -81,7 +81,7 @@ final class ConsumerCommands: CommandHandler {
         if redelivery.hasDisconnected { return edge.timers.arm(session.connection, at: edge.now) }
         if success.failedAttempts > 0 { edge.metrics.redeliveries += 1 }
         guard let first = success.publications.first, let last = success.publications.last else { return }
-        let isStale = first.isStale(at: edge.wall)
+        let isStale = first.isWithheld(at: edge.wall)
         change(redeliveryIn: success.room) { $0.hand(upTo: last.offset, at: edge.now, isStale: isStale) }
     }
 
@@ -154,7 +154,7 @@ final class ConsumerCommands: CommandHandler {
             return advance(membership, to: min(page.cursor, known.handed), as: .shared)
         }
         // Trimmed or expired messages cannot be redelivered, and must not block the window.
-        let publication = page.publications.first { !$0.isStale(at: edge.wall) }
+        let publication = page.publications.first { !$0.isWithheld(at: edge.wall) }
         let gone = min(known.handed, publication.map { $0.offset - 1 } ?? page.publications.last?.offset ?? .max)
         guard let publication, gone <= known.settled else { return advance(membership, to: gone, as: .givenUp) }
         guard !known.isExhausted else { return writeDeadLetter(publication, page.epoch, membership, known) }
@@ -162,7 +162,7 @@ final class ConsumerCommands: CommandHandler {
         change(redeliveryIn: room) { $0.repeated(at: edge.now) }
         var again = edge.dispatcher.outgoing(publication, epoch: page.epoch)
         again.attempt = UInt64(known.attempts + 1)
-        again = again.tagged(withAttempt: session.tagsAttempts)
+        again = encoding.tagged(again, withAttempt: session.tagsAttempts)
         edge.metrics.redeliveries += 1
         edge.dispatcher.count(in: room) { $0.repeated += 1 }
         session.sendRequested {

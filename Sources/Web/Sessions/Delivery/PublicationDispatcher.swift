@@ -162,6 +162,7 @@ final class PublicationDispatcher {
             subscribers = audience.recipients(of: publication, among: subscribers, at: context.wall)
             for slot in audience.takeRefolding() { sessions[slot: slot]?.reread(room, from: publication.offset) }
         }
+        if publication.isBookkeeping { return }
         if let sender = pusherSockets.slot(excludedFrom: publication) { subscribers.removeAll { $0 == sender } }
         tracer?.arrived(publication, in: context.broker.roomName(of: room), record, subscribers: subscribers.count)
         context.diagnostics.spans?.arrived(publication, in: room, record, subscribers: subscribers.count)
@@ -255,9 +256,10 @@ final class PublicationDispatcher {
     func deliver(_ publication: Publication, room: HubRoomID, to session: ClientSession) {
         guard let publication = offer(publication, room: room, to: session) else { return }
         let record = record(of: room)
-        let isStale = publication.isStale(at: context.wall)
+        let isStale = publication.isWithheld(at: context.wall)
         let attempt = session.willDeliver(publication.offset, in: room, isStale: isStale)
         if isStale {
+            if publication.isBookkeeping { return }
             tracer?.dropped(publication, in: record, for: [session], .expired)
             return context.metrics.drop(record.deliveryClass, .stale)
         }
@@ -292,8 +294,9 @@ final class PublicationDispatcher {
 
     // MARK: Replies
 
-    /// Returns a publication for a reply, or nil if it has expired.
+    /// Returns a publication for a reply, or nil if it is withheld.
     func outgoing(_ publication: Publication, room: HubRoomID, for session: ClientSession) -> OutgoingPublication? {
+        if publication.isBookkeeping { return nil }
         let record = record(of: room)
         if publication.isStale(at: context.wall) {
             context.metrics.drop(record.deliveryClass, .stale)

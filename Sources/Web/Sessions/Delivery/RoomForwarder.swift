@@ -58,6 +58,8 @@ package final class RoomForwarder {
         package var batchSize = 100
         /// Returns what is sent for a payload with its offset, or nil to leave the message out.
         var rewrite: (ArraySlice<UInt8>, UInt64) -> ArraySlice<UInt8>? = { payload, _ in payload }
+        /// `rewrite` also gets the room's `Bookkeeping`.
+        var takesBookkeeping = false
         /// The forwarder stops instead of taking a message whose offset does not pass this.
         var mayTake: (UInt64) -> Bool = { _ in true }
 
@@ -378,7 +380,8 @@ package final class RoomForwarder {
         source.erased = nil
         for publication in publications {
             var outgoing = edge.dispatcher.outgoing(publication, epoch: source.epoch)
-            let data = isWanted(outgoing) ? settings.rewrite(outgoing.data, publication.offset) : nil
+            let isHidden = publication.isBookkeeping && !settings.takesBookkeeping
+            let data = !isHidden && isWanted(outgoing) ? settings.rewrite(outgoing.data, publication.offset) : nil
             guard let data, !publication.isStale(at: edge.wall) else {
                 if data != nil { miss(1, of: source, "they had expired") }
                 open.append((source, publication, nil))
@@ -580,15 +583,23 @@ package final class RoomForwarder {
             timestamp: row.timestamp,
             json: Array(letter.payload)
         )
-        send([event], in: session) { [self] failure in
-            guard failure == nil else { return }
-            edge.rooms.change(
-                .nobody,
-                RoomPass(exempt: .deadLetter, deadLetterRoom),
-                PublishCommand(deadLetterRoom, MessageBody(removing: key), TableTerms([.present(key)]))
-            )
-            edge.noteBrokerCall()
-        }
+        guard settings.takesBookkeeping || !RoomForwarder.isBookkeeping(event.json) else { return removeDeadLetter(key) }
+        send([event], in: session) { [self] failure in if failure == nil { removeDeadLetter(key) } }
+    }
+
+    /// Version 0.6.0 sent such events, and kept those that failed as dead letters.
+    private static func isBookkeeping(_ event: [UInt8]) -> Bool {
+        guard let members = try? JSONMembers(event), let key = members.text("key") else { return false }
+        return Bookkeeping.includes(key: key, payload: members.valueText("data") ?? [])
+    }
+
+    private func removeDeadLetter(_ key: [UInt8]) {
+        edge.rooms.change(
+            .nobody,
+            RoomPass(exempt: .deadLetter, deadLetterRoom),
+            PublishCommand(deadLetterRoom, MessageBody(removing: key), TableTerms([.present(key)]))
+        )
+        edge.noteBrokerCall()
     }
 
     /// A retry request stays unacknowledged until it is complete, so that it survives a failover.

@@ -73,7 +73,7 @@ final class StreamPage {
         for publication in history.publications {
             guard publication.offset <= tail, body.count < StreamPage.bytesMax else { break }
             last = publication.offset
-            guard !publication.isStale(at: time), var message = try? MessageBody(decoding: publication.body) else {
+            guard !publication.isWithheld(at: time), var message = try? MessageBody(decoding: publication.body) else {
                 continue
             }
             if let notice = message.notice(at: publication.offset) {

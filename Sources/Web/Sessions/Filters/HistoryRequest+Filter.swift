@@ -7,11 +7,12 @@ import Rooms
 extension HistoryRequest {
     /// Returns the messages of the page that the request asks for.
     func select(from page: HistoryResult) -> [Publication] {
-        if offset > 0 { return page.publications.filter { $0.offset == offset } }
-        guard let filter = try? self.filter?.get() else { return page.publications }
+        if offset > 0 { return page.publications.filter { $0.offset == offset && !$0.isBookkeeping } }
+        let filter = try? self.filter?.get()
         var selected: [Publication] = []
+        selected.reserveCapacity(min(page.publications.count, limit ?? .max))
         for publication in page.publications where selected.count < limit ?? .max {
-            if filter.passes(publication) { selected.append(publication) }
+            if !publication.isBookkeeping, filter?.passes(publication) != false { selected.append(publication) }
         }
         return selected
     }

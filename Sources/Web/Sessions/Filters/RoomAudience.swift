@@ -155,7 +155,7 @@ final class RoomAudience {
     func recipients(of publication: Publication, among subscribers: [UInt32], at time: Timestamp) -> [UInt32] {
         follow(subscribers)
         broadcasts += 1
-        let (tags, isStale) = (publication.filterTags, publication.isStale(at: time))
+        let (tags, isStale) = (publication.filterTags, publication.isWithheld(at: time))
         let change = publication.change
         let passesAll = change != nil && change?.kind != .folded
         var recipients = unfiltered.live
@@ -186,7 +186,7 @@ final class RoomAudience {
         } else {
             verdict = filter.tags.passes(publication) ? .pass : .skip
         }
-        let isNeeded = verdict == .refold || verdict != .skip && !publication.isStale(at: time)
+        let isNeeded = verdict == .refold || verdict != .skip && !publication.isWithheld(at: time)
         members[slot]?.skipped.note(publication.offset, passes: isNeeded)
         members[slot]?.broadcasts = broadcasts
         guard verdict == .passAsEdit else { return verdict == .pass ? publication : nil }

@@ -16,7 +16,7 @@ import Rooms
 ///    `annotate` adds them to one lifecycle message as the forwarder sends it.
 /// 3. *Release* those prefixes, by removing their rows.
 ///
-/// After a crash, the room's next owner starts over from the rows.
+/// After a crash, the room's next owner starts over from the rows. They are `Bookkeeping`, which no reader gets.
 package final class PusherOccupancy {
     private enum State {
         /// Another shard or node owns the room, or this one has yet to look at the rows, as after a change of prefix.
@@ -66,11 +66,13 @@ package final class PusherOccupancy {
         self.edge = edge
         self.table = table
         prefix = app.roomPrefix
-        keyStart = Array("prefix\t\(app.id)\t".utf8)
+        keyStart = Bookkeeping.keyStart + Array("\(app.id)\t".utf8)
     }
 
     package func configure(_ settings: inout RoomForwarder.Settings) {
         settings.rewrite = annotate
+        // The events of a change usually belong to the message that adopts the prefix.
+        settings.takesBookkeeping = true
         // Stop the forwarder as soon as this shard no longer owns the room, when `table()` is nil. Otherwise it could
         // acknowledge the message to which the new owner adds the events of a prefix change. Those events are not
         // stored in the room, and would never be sent.

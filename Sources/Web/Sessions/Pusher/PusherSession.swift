@@ -437,7 +437,7 @@ final class PusherSession: ClientSession, SessionProtocol {
         subscriptions[room] = Subscription(channel: channel, member: subscription.member, stage: .confirmed)
         if subscription.member == nil { register(membership, in: channel) }
         webhook?.report(channel, as: subscription.member, isEnd: false)
-        if let cached = subscription.cached, !cached.isStale(at: edge.wall) {
+        if let cached = subscription.cached, !cached.isWithheld(at: edge.wall) {
             // It is the channel's state, so the connection that it excluded gets it too.
             edge.dispatcher.deliver(cached, room: membership.room, to: self)
         } else if channel.isCached {

@@ -15,6 +15,8 @@ private final class OccupancyScene: EdgeLoop, EventReceiver {
     var wall: Timestamp { 1_700_000_000_000 }
     let broker = FakeBroker()
     var isReceiverDown = false
+    /// The forwarder is an ordinary webhook's, and `heard` has its events as JSON.
+    var isOrdinary = false
     /// The node's own writes do not reach the table.
     var hidesWrites = false
     /// The node has lost the room, but its ticks do not say so yet.
@@ -28,7 +30,7 @@ private final class OccupancyScene: EdgeLoop, EventReceiver {
     }
     private lazy var forwarder: RoomForwarder = {
         var settings = RoomForwarder.Settings(name: "app", room: Self.room, attempts: 1)
-        occupancy.configure(&settings)
+        if !isOrdinary { occupancy.configure(&settings) }
         return RoomForwarder(settings, edge, self, progress: { _ in nil }) { [unowned self] in warnings.append($0) }
     }()
 
@@ -94,6 +96,7 @@ private final class OccupancyScene: EdgeLoop, EventReceiver {
     }
 
     private func describe(_ event: [UInt8]) -> [String] {
+        if isOrdinary { return [String(decoding: event, as: UTF8.self)] }
         let message = (try? JSONMembers(event))?.valueText("data") ?? []
         return PusherOccupancy.events(in: message, of: occupancy.app).compactMap { try? JSONMembers($0) }.map { event in
             ["name", "channel", "user_id"].compactMap(event.string).joined(separator: " ")
@@ -116,6 +119,17 @@ private final class OccupancyScene: EdgeLoop, EventReceiver {
         scene.occupy("q:next")
         scene.run(prefix: "q:")
         #expect(Array(scene.heard.suffix(2)) == ["channel_occupied b", "channel_occupied next"])
+    }
+
+    @Test func `other webhooks hear nothing of the prefixes`() {
+        let scene = OccupancyScene()
+        scene.isOrdinary = true
+        scene.run(prefix: "p:")
+        scene.run(prefix: "q:")
+        scene.occupy("q:a")
+        scene.run(prefix: "q:")
+        #expect(scene.keys("prefix\t1\t") == ["q:\t"])
+        #expect(scene.heard.map { $0.contains("occupied") } == [true])
     }
 
     @Test func `a change that the receiver has not taken stays whole in the dead letters`() {
