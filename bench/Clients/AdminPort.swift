@@ -74,7 +74,8 @@ enum AdminPort {
         }
         let length = method == "POST" ? "Content-Length: \(body.utf8.count)\r\n" : ""
         let login = port == node.adminPort ? "Authorization: Bearer \(ClusterFile.adminPassword)\r\n" : ""
-        let request = "\(method) \(path) HTTP/1.1\r\nHost: localhost\r\n\(login)\(length)Connection: close\r\n\r\n\(body)"
+        let request =
+            "\(method) \(path) HTTP/1.1\r\nHost: localhost\r\n\(login)\(length)Connection: close\r\n\r\n\(body)"
         guard socket.send(Array(request.utf8)) else { return nil }
         while socket.input.count < 16 << 20, socket.receive() > 0 {}
         return parse(socket.input)

@@ -11,7 +11,7 @@ import time
 from pathlib import Path
 
 from page import disturbances, write_page
-from sections import ALIASES, ON_REQUEST, SECTIONS, Section
+from sections import ON_REQUEST, SECTIONS, Section
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -30,7 +30,6 @@ def parse_options() -> argparse.Namespace:
     add("--minutes", type=float, default=120, help="skip what does not fit into this time; 0 only writes the page")
     add("--tiny", action="store_true", help="try each section at a tiny size, and write the page into RESULTS/tiny")
     options = parser.parse_args()
-    options.sections = [name for given in options.sections for name in ALIASES.get(given, [given])]
     options.vencejo = options.vencejo or options.bench.with_name("vencejo")
     for name in set(options.sections) - set(names):
         parser.error(f"no section is called {name}: see --help")

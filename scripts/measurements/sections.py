@@ -71,4 +71,3 @@ ON_REQUEST = [
     Section("neighbours", 60, "redis neighbours --rounds 1", "--members 1000 --linger 0.1"),
     Section("backup", 45, "backup --fill 64 --seconds 3 --rounds 1", "--fill 1 --seconds 0.5"),
 ]
-ALIASES = {"sockets": ["connections", "fanout"], "storage": ["publish", "commands"], "100k": ["crowd"]}

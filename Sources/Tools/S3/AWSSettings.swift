@@ -10,16 +10,11 @@ struct AWSCredentials {
 }
 
 /// The `AWS_` variables, and the selected profile of the files that AWS's own tools read. Variables take precedence.
-///
-/// A few settings were once ignored, and backups may depend on that. They get a warning, or with `strictVariable` the
-/// meaning that they have in botocore.
 struct AWSSettings {
     enum Identity {
         case keys(AWSCredentials)
         case web(role: String, tokenFile: String)
     }
-
-    private static let strictVariable = "VENCEJO_AWS_STRICT"
 
     let environment: [String: String]
     private let profile: [String: String]
@@ -86,8 +81,6 @@ struct AWSSettings {
         environment["AWS_REGION"] ?? environment["AWS_DEFAULT_REGION"] ?? profile["region"] ?? "us-east-1"
     }
 
-    private var isStrict: Bool { ["1", "true"].contains(environment[AWSSettings.strictVariable]?.lowercased()) }
-    private var addressingStyle: String? { profile["s3.addressing_style"] }
     private var ignoresEndpoints: Bool { self["ignore_configured_endpoint_urls"]?.lowercased() == "true" }
     private var hasKeyWithoutSecret: Bool {
         environment["AWS_ACCESS_KEY_ID"] != nil && environment["AWS_SECRET_ACCESS_KEY"] == nil
@@ -98,22 +91,8 @@ struct AWSSettings {
         return given ?? services[service + ".endpoint_url"] ?? profile["endpoint_url"]
     }
 
-    /// What is ignored although AWS's own tools follow it.
-    var warnings: [String] {
-        guard !isStrict else { return [] }
-        let isCustom = customEndpoint(of: "s3") != nil
-        let ignored = [
-            hasKeyWithoutSecret ? "AWS_ACCESS_KEY_ID, which lacks AWS_SECRET_ACCESS_KEY," : nil,
-            addressingStyle == (isCustom ? "virtual" : "path") ? "addressing_style = \(addressingStyle ?? "")" : nil,
-            isCustom && ignoresEndpoints ? "ignore_configured_endpoint_urls" : nil,
-        ]
-        return ignored.compactMap { $0 }.map {
-            "\($0) is ignored. Set \(AWSSettings.strictVariable)=1 to treat it as AWS's tools do"
-        }
-    }
-
     func identity() throws -> Identity {
-        if isStrict, hasKeyWithoutSecret {
+        if hasKeyWithoutSecret {
             throw S3Failure(description: "AWS_ACCESS_KEY_ID is set, but AWS_SECRET_ACCESS_KEY is not")
         }
         let sources = [
@@ -144,8 +123,8 @@ struct AWSSettings {
         }
         var text: String
         var path = bucket.map { "/" + S3Request.escaped($0) } ?? "/"
-        let style = isStrict ? addressingStyle : nil
-        if let custom = customEndpoint(of: service), !(isStrict && ignoresEndpoints) {
+        let style = profile["s3.addressing_style"]
+        if let custom = customEndpoint(of: service), !ignoresEndpoints {
             text = custom.hasSuffix("/") ? String(custom.dropLast()) : custom
             if style == "virtual", let bucket, isLabel(bucket) {
                 text = text.replacing("://", with: "://\(bucket).", maxReplacements: 1)

@@ -41,7 +41,6 @@ final class S3Bucket: Sendable {
         if let known = buckets.withLock({ $0[name] }) { return known }
         guard !name.isEmpty else { throw S3Failure(description: "s3:// must be followed by the name of a bucket") }
         let bucket = S3Bucket(name, try AWSSettings())
-        for warning in bucket.settings.warnings { Output.error("vencejo: warning: \(warning)") }
         buckets.withLock { $0[name] = bucket }
         return bucket
     }

@@ -16,9 +16,6 @@ package final class Webhook: EventReceiver {
         fileprivate let keys: [[UInt8]]
         fileprivate let timeout: Interval
         package var headers: [(name: String, value: String)] = []
-        /// The second key is the first one's secret, decoded as libraries do. A receiver that compares the whole header
-        /// with the signature that it computes accepts only the first.
-        package var mayNeedSingleSignature = false
         /// The statuses after which an event is not retried.
         package var permanentStatuses: [Int] = []
         /// Replaces the standard body and signatures.
@@ -35,8 +32,6 @@ package final class Webhook: EventReceiver {
 
     private let settings: Settings
     private let client: HTTPClient
-    /// Whether the request that the receiver has last accepted had a single signature. Nil before the first.
-    private var signsOnce: Bool?
     private var cancellations = 0
 
     package init(
@@ -52,8 +47,8 @@ package final class Webhook: EventReceiver {
     package func send(_ events: [ForwardedEvent], _ done: @escaping (ForwardFailure?) -> Void) {
         let trace = events.count == 1 ? events[0].trace.headers : []
         guard let pusher = settings.pusher else {
-            return post(signingOnce: signsOnce ?? false, mayRetry: settings.mayNeedSingleSignature, done) { [self] in
-                let (headers, body) = try request(for: events, signingOnce: $0)
+            return post(done) {
+                let (headers, body) = try request(for: events)
                 return (trace + headers, body)
             }
         }
@@ -80,33 +75,24 @@ package final class Webhook: EventReceiver {
             guard cancellations == before else { return done(ForwardFailure("the webhook was interrupted")) }
             if failure == nil, !rest.isEmpty { send(rest, as: pusher, trace: trace, done) } else { done(failure) }
         }
-        post(signingOnce: false, mayRetry: false, next) { _ in
+        post(next) {
             let (headers, body) = try pusher.request(for: part, at: WallClock.now())
             return (trace + headers, body)
         }
     }
 
-    /// - Parameter mayRetry: if the receiver refuses the signatures, their other form is tried at once.
-    private func post(
-        signingOnce: Bool,
-        mayRetry: Bool,
-        _ done: @escaping (ForwardFailure?) -> Void,
-        request: @escaping (_ signingOnce: Bool) throws -> (HTTPHeaders, body: [UInt8])
-    ) {
-        guard let (signed, body) = try? request(signingOnce) else {
+    private func post(_ done: @escaping (ForwardFailure?) -> Void, request: () throws -> (HTTPHeaders, body: [UInt8])) {
+        guard let (signed, body) = try? request() else {
             return done(ForwardFailure("the request cannot be signed"))
         }
         // The client's timer has its own clock, and may fire slightly earlier.
         let late = MonotonicClock.now() + Interval(nanoseconds: settings.timeout.nanoseconds / 10 * 9)
         let permanent = settings.permanentStatuses
         let headers: HTTPHeaders = settings.headers + [("Content-Type", "application/json")] + signed
-        client.send("POST", headers: headers, body: body, timeout: settings.timeout) { [self] result in
+        client.send("POST", headers: headers, body: body, timeout: settings.timeout) { result in
             switch result {
-            case .success(let response) where mayRetry && mayBlameSignature(response.status):
-                post(signingOnce: !signingOnce, mayRetry: false, done, request: request)
             case .success(let response):
                 let (status, now) = (Int(response.status), WallClock.now())
-                if (200..<300).contains(status) { signsOnce = signingOnce }
                 done(WebhookResponse.failure(status: status, permanent: permanent, at: now, header: response.header))
             case .failure(let failure):
                 done(ForwardFailure(failure.description, kind: MonotonicClock.now() < late ? .other : .timeout))
@@ -114,18 +100,13 @@ package final class Webhook: EventReceiver {
         }
     }
 
-    /// Some receivers answer a bad signature with 400, which later on means that they object to the events.
-    private func mayBlameSignature(_ status: UInt16) -> Bool {
-        status == 401 || status == 403 || status == 400 && signsOnce == nil
-    }
-
-    private func request(for events: [ForwardedEvent], signingOnce: Bool) throws -> (HTTPHeaders, body: [UInt8]) {
+    private func request(for events: [ForwardedEvent]) throws -> (HTTPHeaders, body: [UInt8]) {
         var body = Array(#"{"webhook":\#(json: settings.name),"events":["#.utf8)
         body += events.map(\.json).joined(separator: [UInt8(ascii: ",")])
         body += "]}".utf8
         let (id, time) = (try id(of: events), String(WallClock.now() / 1000))
         let message = Array("\(id).\(time).".utf8) + body
-        let signatures = try settings.keys.prefix(signingOnce ? 1 : .max).map { key in
+        let signatures = try settings.keys.map { key in
             let code = try Digest.hmacSHA256(key: key, message: message)
             return "v1," + String(decoding: Base64.standard.encode(code), as: UTF8.self)
         }

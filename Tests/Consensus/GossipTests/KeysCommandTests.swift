@@ -10,7 +10,7 @@ import Testing
 @testable import Node
 @testable import vencejo
 
-/// `vencejo keys` against nodes' admin ports.
+/// `vencejo gossip-keys` against nodes' admin ports.
 @Suite(.ownThread) struct KeysCommandTests {
     /// The admin port of a node with this gossip.
     private func admin(_ node: TestGossip, port: Int, members: [String]) -> AdminService {

@@ -62,27 +62,27 @@ def workers():
 
 
 def signatures():
-    """With a secret that lacks whsec_, a receiver may compare the whole header, or verify as a library does."""
+    """With a secret that lacks whsec_, a receiver may take it as text, or decode it as a library does."""
     secret, accepted, refused = "0123456789abcdef0123456789abcdef", [], []
-    receiver = "whole"
+    receiver = "text"
 
     def respond(request):
         head, body = request.split(b'{"webhook"', 1)
         names = b"id", b"timestamp", b"signature"
         name, time, signature = (re.search(rb"webhook-%s: (.*)" % name, head)[1] for name in names)
-        key = secret.encode() if receiver == "whole" else base64.b64decode(secret)
+        key = secret.encode() if receiver == "text" else base64.b64decode(secret)
         expected = b"v1," + base64.b64encode(hmac.digest(key, b'%s.%s.{"webhook"%s' % (name, time, body), "sha256"))
-        is_valid = signature == expected if receiver == "whole" else expected in signature.split()
+        is_valid = expected in signature.split()
         (accepted if is_valid else refused).append(body)
-        return OK + REST if is_valid else FORBIDDEN if accepted else FORBIDDEN.replace(b"403", b"400")
+        return OK + REST if is_valid else FORBIDDEN
 
     url = f"http://127.0.0.1:{raw_server(respond)[0]}/"
     hook = f'[[webhook]]\nname = "w"\nroom = "orders"\nurl = "{url}"\nsecret = "{secret}"\n'
     with node(settings=hook + "max_attempts = 1\ngive_up_on = [400, 403]") as port:
-        for count, receiver in enumerate(["whole", "whole", "library", "library"], 1):
+        for count, receiver in enumerate(["text", "text", "library", "library"], 1):
             assert publish(port, data=count)
             until(lambda count=count: len(accepted) == count, f"event {count} at the {receiver} receiver", 20)
-        assert len(refused) == 2, refused
+        assert not refused, refused
 
 
 def proxies():

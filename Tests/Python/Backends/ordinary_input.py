@@ -93,7 +93,7 @@ def keyed_rooms(node):
     read = {"channel": "board", "limit": 9, "since_offset": 1, "since_epoch": epoch}
     reply = node.call("batch", commands=[{"map_read_stream": read}])["replies"][0]
     assert [(entry["key"], entry["data"]) for entry in reply["map_read_stream"]["entries"]] == [("b", [1])]
-    assert reply["history"]["publications"] == node.call("map_read_stream", **read)["entries"]
+    assert reply == {"map_read_stream": node.call("map_read_stream", **read)}
     assert node.call("map_read_state", channel="board", asc=True, revision_offset=1, revision_epoch=epoch)["entries"]
     assert node.call("map_read_state", channel="board", revision_epoch="1")["error"]["code"] == 112
 

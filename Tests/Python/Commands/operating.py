@@ -323,10 +323,10 @@ def test_a_gossip_key_changes_only_if_no_node_is_cut_off():
     rings = dict(n1=["a"], n2=["b", "a"])
     cluster = Cluster(*(Node(name, {"/gossip/keys": dict(node=name, keys=keys)}) for name, keys in rings.items()))
     unchanged = "n1 GET /gossip/keys\nn2 GET /gossip/keys"
-    cluster.run("keys use B", 1, "n1 has no key b: install it there first\nNothing was changed…", unchanged)
-    cluster.run("keys remove A", 1, "n1 encrypts with a: use another key first\nNothing was changed…", unchanged)
-    cluster.run("keys remove a --force", 0, sent='…n2 POST /gossip/keys {"operation":"remove","fingerprint":"a"}')
-    key = cluster.run("keys install", 0, "key …\nn2    b              b a").split()[1]
+    cluster.run("gossip-keys use B", 1, "n1 has no key b: install it there first\nNothing was changed…", unchanged)
+    cluster.run("gossip-keys remove A", 1, "n1 encrypts with a: use another key first\nNothing was changed…", unchanged)
+    cluster.run("gossip-keys remove a --force", 0, sent='…n2 POST /gossip/keys {"operation":"remove","fingerprint":"a"}')
+    key = cluster.run("gossip-keys install", 0, "key …\nn2    b              b a").split()[1]
     assert len(key) == 64 and key in cluster.nodes[0].requests[1]
 
 

@@ -56,7 +56,7 @@ def command_lines(page):
             command, options = root, set()
             for word in line.split("$(")[0].split():
                 children = {child["commandName"]: child for child in command.get("subcommands", [])}
-                command = children.get("gossip-keys" if word == "keys" else word, command)
+                command = children.get(word, command)
                 for owner in command, children.get(command.get("defaultSubcommand"), {}):
                     for argument in owner.get("arguments", []):
                         options |= {"--" + name["name"] for name in argument.get("names", [])}

@@ -73,9 +73,6 @@ extension ClusterConfiguration {
         return [current.key, current.libraryKey, previous.key, previous.libraryKey].compactMap { $0 }
     }
 
-    /// Whether the webhook's secret lacks `whsec_`, and therefore signs twice.
-    package func signsTwice(_ webhook: Webhook) -> Bool { secrets(of: webhook).current.libraryKey != nil }
-
     func validateEvents(_ problems: inout ProblemList) {
         var written: Set<String> = []
         /// A room that nodes write to must have no other writer, and lose nothing.

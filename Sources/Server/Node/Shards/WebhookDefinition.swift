@@ -12,11 +12,6 @@ struct WebhookDefinition: Equatable, Sendable {
     let room: RoomName?
     /// The keys that sign requests: those of the current secret, then those of the previous one.
     private let keys: [[UInt8]]
-    /// True if the secret lacks the prefix `whsec_`, and its base64 characters decode to at least 8 bytes. Requests
-    /// then carry two signatures: one keyed with the secret as written, and one with the secret decoded as base64, as
-    /// Standard Webhooks libraries do. A receiver that compares the whole header with its own signature refuses such a
-    /// request, so `Webhook` then tries again with only the first signature.
-    private let signsTwice: Bool
     private let app: ClusterConfiguration.PusherApp?
     /// Nil unless the webhook delivers the events of a Pusher app.
     let pusher: PusherWebhookFormat?
@@ -30,7 +25,6 @@ struct WebhookDefinition: Equatable, Sendable {
                 hook: hook,
                 room: configuration.room(of: hook).map { RoomName($0) },
                 keys: configuration.signingKeys(of: hook),
-                signsTwice: configuration.signsTwice(hook),
                 app: apps[hook.pusherApp],
                 pusher: apps[hook.pusherApp].map { configuration.pusherFormat(of: hook, by: $0) }
             )
@@ -52,7 +46,6 @@ struct WebhookDefinition: Equatable, Sendable {
         requests.headers = hook.headers.map { ($0.name, $0.value.text) }
         requests.permanentStatuses = hook.giveUpOn
         requests.pusher = pusher
-        requests.mayNeedSingleSignature = pusher == nil && signsTwice
         return requests
     }
 

@@ -16,7 +16,7 @@ struct HotCommand: AsyncParsableCommand {
             """
     )
 
-    @Option(name: [.long, .customLong("last")], help: "How many of the busiest partitions to show.")
+    @Option(help: "How many of the busiest partitions to show.")
     var top = 10
 
     @Flag(name: .long, help: "Print a JSON object with each node's load, or null if it does not respond.")

@@ -18,8 +18,7 @@ struct KeysCommand: AsyncParsableCommand {
             Exits with 1 if a node was unreachable or refused.
             """,
         subcommands: [ListKeys.self, ShowKeys.self, InstallKey.self, UseKey.self, RemoveKey.self],
-        defaultSubcommand: ListKeys.self,
-        aliases: ["keys"]
+        defaultSubcommand: ListKeys.self
     )
 }
 

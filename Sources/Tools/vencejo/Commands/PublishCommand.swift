@@ -19,7 +19,7 @@ struct PublishCommand: AsyncParsableCommand {
     @Argument(help: "The message.")
     var text: String
 
-    @Option(name: [.customLong("idempotency-key"), .long], help: "Retries with the same key take effect only once.")
+    @Option(name: .customLong("idempotency-key"), help: "Retries with the same key take effect only once.")
     var key: String?
 
     @Flag(name: .long, help: "Print the outcome as JSON.")

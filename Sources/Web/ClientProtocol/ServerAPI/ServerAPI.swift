@@ -133,15 +133,6 @@ package enum ServerResult: Sendable {
         case .batch(let outcomes), .pipeline(let outcomes):
             fields.list("replies", 0, outcomes, &out) { outcome, fields, out in
                 ServerAPI.write(outcome, as: (try? outcome.get())?.name ?? "error", &fields, &out)
-                // Backends written for version 0.3 look for this reply under the name `history`.
-                if case .success(.changes(let publications, let epoch, let offset)) = outcome {
-                    fields.message(
-                        "history",
-                        0,
-                        &out,
-                        ServerResult.history(publications, epoch: epoch, offset: offset).write
-                    )
-                }
             }
         case .history(let publications, let epoch, let offset):
             fields.list("publications", 0, publications, &out) { publication, fields, out in

@@ -583,7 +583,9 @@ package final class RoomForwarder {
             timestamp: row.timestamp,
             json: Array(letter.payload)
         )
-        guard settings.takesBookkeeping || !RoomForwarder.isBookkeeping(event.json) else { return removeDeadLetter(key) }
+        guard settings.takesBookkeeping || !RoomForwarder.isBookkeeping(event.json) else {
+            return removeDeadLetter(key)
+        }
         send([event], in: session) { [self] failure in if failure == nil { removeDeadLetter(key) } }
     }
 

@@ -27,10 +27,14 @@ extension RealProcesses {
                 let reader = try cluster.launch(["subscribe", "cli:room", "--from-start", "--count", "4"] + config) {
                     lines.append($0)
                 }
-                let first = try await Executable.run(["publish", "cli:room", "hello", "--key", "k"] + config)
+                let first = try await Executable.run(
+                    ["publish", "cli:room", "hello", "--idempotency-key", "k"] + config
+                )
                 #expect(first.exit == .code(0))
                 #expect(first.lines.joined().contains("offset 1"), "\(first.lines)")
-                let again = try await Executable.run(["publish", "cli:room", "hello", "--key", "k", "--json"] + config)
+                let again = try await Executable.run(
+                    ["publish", "cli:room", "hello", "--idempotency-key", "k", "--json"] + config
+                )
                 #expect(again.lines.joined().contains(#""duplicate":true"#), "\(again.lines)")
                 for text in ["{\"a\":1}", "say \"x\"", "7"] {
                     let url = "ws://127.0.0.1:\(cluster.nodes[2].gateway)"

@@ -16,7 +16,6 @@ import Testing
 private struct CommandHelp: Decodable {
     let commandName: String
     let superCommands: [String]?
-    let aliases: [String]?
     let abstract: String?
     let discussion: String?
     let defaultSubcommand: String?
@@ -36,7 +35,6 @@ private struct CommandHelp: Decodable {
 
         var blocks = ["## \(fullName)", escaped(abstract), "```\n\(usage.joined(separator: " "))\n```"]
         blocks.append(escaped(discussion))
-        blocks += (aliases ?? []).map { "Alias: `\($0)`." }
         if let defaultSubcommand { blocks.append("Default subcommand: `\(defaultSubcommand)`.") }
         blocks.append(table(of: "Argument", rows: arguments.map(\.cells)))
         blocks.append(table(of: "Subcommand", rows: children.map(\.cells)))

@@ -60,7 +60,7 @@ extension RealProcesses {
                 #expect(try await Executable.run(["undrain", "n3"] + config).exit == .code(0))
                 #expect(try await cluster.status(2).drain == nil)
 
-                let installed = try await Executable.run(["keys", "install"] + config)
+                let installed = try await Executable.run(["gossip-keys", "install"] + config)
                 #expect(installed.exit == .code(0), "\(installed.lines)")
                 for index in cluster.nodes.indices {
                     let keys = try await cluster.admin(index).get("/gossip/keys")

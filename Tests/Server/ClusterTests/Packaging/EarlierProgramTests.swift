@@ -16,7 +16,7 @@ extension RealProcesses {
         @Test("a worker's clean exit and a page reload are no failed attempts, and a crash is one")
         func workers() async throws { try await run("workers") }
 
-        @Test("a webhook's receiver may compare the whole signature header, or verify it with a library")
+        @Test("a webhook's receiver may take a secret without whsec_ as text, or decode it as a library does")
         func signatures() async throws { try await run("signatures") }
 
         @Test("a private backend that the environment's proxy refuses is called directly, and no call is sent twice")

@@ -65,18 +65,15 @@ import Testing
         #expect(settings.region == "eu-west-3")
     }
 
-    @Test func `what was once ignored gets a warning, or on request the meaning that it has in botocore`() throws {
+    @Test func `an addressing style and a key without its secret mean what they do in botocore`() throws {
         let file = FileManager.default.temporaryDirectory.appendingPathComponent(UUID().uuidString).path
         defer { try? FileManager.default.removeItem(atPath: file) }
         let text = "[default]\naws_access_key_id = a\naws_secret_access_key = b\ns3 =\n  addressing_style = virtual"
         try text.write(toFile: file, atomically: true, encoding: .utf8)
         let variables = ["AWS_CONFIG_FILE": file, "AWS_ENDPOINT_URL": "http://store", "AWS_ACCESS_KEY_ID": "c"]
-        let usual = try AWSSettings(variables)
-        _ = try usual.identity()
-        #expect(try usual.warnings.count == 2 && usual.url(of: "s3", in: "a", bucket: "b") == HTTPURL("http://store/b"))
-        let strict = try AWSSettings(variables.merging(["VENCEJO_AWS_STRICT": "1"]) { $1 })
-        #expect(throws: S3Failure.self) { try strict.identity() }
-        #expect(try strict.warnings.isEmpty && strict.url(of: "s3", in: "a", bucket: "b") == HTTPURL("http://b.store/"))
+        let settings = try AWSSettings(variables)
+        #expect(throws: S3Failure.self) { try settings.identity() }
+        #expect(try settings.url(of: "s3", in: "a", bucket: "b") == HTTPURL("http://b.store/"))
     }
 
     @Test("a key is resolved like a path")

@@ -72,32 +72,4 @@ struct RetryTests {
         #expect(isTimeout.withLock { $0 } == isListening)
         try await shards.shutDown()
     }
-
-    @Test("a webhook whose two signatures are refused tries once with one, and keeps the form that works")
-    func signatures() async throws {
-        let events = [ForwardedEvent(room: RoomName("a"), id: [49], offset: 1, timestamp: 1, json: [49])]
-        let cases: [(statuses: [Int], signatures: [Int])] = [
-            ([401, 200, 200], [2, 1, 1]), ([403, 403, 200], [2, 1, 2]), ([400, 200, 400], [2, 1, 1]), ([500], [2, 2]),
-        ]
-        let shards = Shards(count: 1)
-        for (statuses, signatures) in cases {
-            let left = Lock(ArraySlice(statuses))
-            let finished = SharedCounter()
-            let receiver = try HookServer { _ in
-                let status: Int? = left.withLock { $0.popFirst() }
-                return HookServer.response("", status: "\(status ?? 200) X")
-            }
-            let url = try #require(HTTPURL("http://127.0.0.1:\(receiver.port)/"))
-            shards[0].loop.execute {
-                var settings = Webhook.Settings(name: "shop", keys: [[1], [2]], timeout: .seconds(60))
-                settings.mayNeedSingleSignature = true
-                guard let webhook = try? Webhook(url, settings, on: shards[0]) else { return }
-                webhook.send(events) { _ in webhook.send(events) { _ in finished.increment() } }
-            }
-            _ = try await TestKit.eventually { finished.value == 1 }
-            let found: [Int] = receiver.received.map { $0.ranges(of: "v1,").count }
-            #expect(found == signatures, "\(statuses)")
-        }
-        try await shards.shutDown()
-    }
 }

@@ -49,7 +49,9 @@ import Testing
     @Test func `a table neither lists nor counts them, but keeps a row that only has a similar key`() {
         var table = KeyedTable()
         let rows = [body("prefix_adopted", key: "prefix\t1\tp:\t"), body("other", key: "prefix\t2")]
-        for (offset, row) in zip(UInt64(1)..., rows) { table.apply(Publication(offset: offset, timestamp: 1, body: row)) }
+        for (offset, row) in zip(UInt64(1)..., rows) {
+            table.apply(Publication(offset: offset, timestamp: 1, body: row))
+        }
         let page = TablePage(TableQuery(room: Self.room, limit: 9), of: table, Position(epoch: 1, offset: 2), at: 1)
         #expect(page.count == 1 && page.publications.map(\.offset) == [2])
     }

@@ -1,1 +1,0 @@
-../../../../Python/Membership/deployment.py

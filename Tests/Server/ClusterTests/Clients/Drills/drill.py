@@ -1,1 +1,0 @@
-../../../../Python/Drills/drill.py

@@ -1,1 +1,0 @@
-../../../../Python/Soak/soak.py

@@ -1,1 +1,0 @@
-../../../../Python/Regions/regions.py

@@ -1,1 +1,0 @@
-../../../../Python/Postgres/costs.py
