@@ -208,6 +208,18 @@ final class ShardContext {
         hub.forward(RequestToken(session: .node, command: lastForward), room: room, body: body, stamp: stamp)
     }
 
+    /// The same for a message to what may be a plain channel. See `RoomRequest.offer`.
+    func offer(
+        _ body: ArraySlice<UInt8>,
+        to room: RoomName,
+        _ kind: RoomRequest.OfferKind,
+        then: @escaping (Result<Int, RequestError>) -> Void
+    ) {
+        lastForward += 1
+        forwards[lastForward] = then
+        hub.offer(RequestToken(session: .node, command: lastForward), kind, room: room, body: body)
+    }
+
     func completePublish(_ number: UInt64, with result: Result<Int, RequestError>) {
         if let completion = forwards.removeValue(forKey: number) { return completion(result) }
         replicas.keyOwner(serving: KeyPublisher.partition(ofRequest: number))?.published(number)

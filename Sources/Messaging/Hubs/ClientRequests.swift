@@ -62,7 +62,7 @@ package enum RequestError: Error, Equatable, Sendable {
     case messageTooLarge(limit: Int)
     /// The publish was refused because of its producer's sequence, fencing or a limit.
     case refused(PublishOutcome)
-    /// The request asks for the history of a room that keeps none.
+    /// The request asks for the history of a room that keeps none. Or an offered message has yet to be stored.
     case notStored
     /// Room operations and tables need a cluster at feature level 3 whose rooms are not in Redis. Nothing was done.
     case operationsUnsupported

@@ -167,6 +167,7 @@ package final class Hub {
         supportsStreamParameters = level >= FeatureLevel.streamParameters
         supportsEdits = level >= FeatureLevel.edits
         supportsOutboxCreations = level >= FeatureLevel.outboxCreations
+        context.supportsPlainChannels = level >= FeatureLevel.plainChannels
         tracksAuthorsAndAttempts = level >= FeatureLevel.messageIdentity
     }
 
@@ -267,6 +268,7 @@ package final class Hub {
             for publication in publications { context.emit(.patternMessage(room, publication)) }
         case .registered(let room, let head, let live, let former):
             registrations.confirm(room, head: head, isLive: live, formerEpochs: former)
+        case .listening(let room, let head): registrations.confirmListening(room, head: head)
         case .fetched(let token, let room, .success(let reply)) where acceptsOperations && !reply.publications.isEmpty:
             // Later messages may overtake such a page, as they do on the links between nodes.
             budget.perform(.replies) { [unowned self] _ in
@@ -469,11 +471,12 @@ package final class Hub {
         pacing.reply(to: token, isBackedUp: isBackedUp, in: context)
     }
 
-    /// Like `publish`, but answered by `.received` with the number of subscribers that the message was sent to.
+    /// Publishes a Redis client's message. Answered by `.received` with the number of subscribers that it was sent to.
     package func publishCounted(_ token: RequestToken, room: RoomName, body: ArraySlice<UInt8>) {
         observer?.willPublish(body, to: room, token, isAnswered: true)
         if let writeRefusal { return context.emit(.received(token, .failure(writeRefusal))) }
-        guard stores(room) else {
+        let publishing = context.settings.namespaces.redisPublishing(in: room)
+        guard publishing != .announce else {
             let partition = context.partition(of: room)
             let body = policy(for: room).addingTimeToLive(to: body)
             router.send(
@@ -486,11 +489,18 @@ package final class Hub {
             return context.emit(.received(token, .failure(.keyed)))
         }
         let expires = context.settings.namespaces.messageTimeToLive(in: room) > 0
-        let command = PlainPublish.encoded(
-            room: room,
-            body: expires ? policy(for: room).addingTimeToLive(to: body) : body
-        )
-        send(command, to: room, token, isCounted: true)
+        let body = expires ? policy(for: room).addingTimeToLive(to: body) : body
+        if publishing == .offer, router.hasPlainChannels { return offer(token, .publish, room: room, body: body) }
+        send(PlainPublish.encoded(room: room, body: body), to: room, token, isCounted: true)
+    }
+
+    /// Whether the room's owner decides if a Redis client's message is stored.
+    package func mayBePlainChannel(_ room: RoomName) -> Bool { router.mayBePlainChannel(room) }
+
+    /// Sends a message to the owner of what `mayBePlainChannel`. Answered by `.received`.
+    package func offer(_ token: RequestToken, _ kind: RoomRequest.OfferKind, room: RoomName, body: ArraySlice<UInt8>) {
+        let partition = context.partition(of: room)
+        router.send(.offer(hub: context.settings.shard, token, partition, kind, room, body: body), to: partition)
     }
 
     /// Like `publishCounted`, for a message from the forwarding queue of a key partition.

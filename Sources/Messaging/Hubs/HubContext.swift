@@ -12,6 +12,7 @@ final class HubContext {
     var tracksAuthorsAndAttempts = false
     /// See `Hub.supportsEdits`.
     var supportsEdits = false
+    var supportsPlainChannels = false
     /// See `Hub.writeRefusal`.
     var writeRefusal: RequestError?
     /// Best-effort rooms that are still stored for their subscribers. See `DeliveryClassChanges`.

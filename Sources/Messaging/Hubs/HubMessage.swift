@@ -7,6 +7,9 @@ package enum HubMessage: Sendable {
     /// The number of subscribers that a message was sent to.
     case received(RequestToken, Result<Int, RequestError>)
     case registered(RoomName, head: RoomHead, live: Bool, former: [FormerEpoch] = [])
+    /// Like `registered`, but the owner expects nobody to be given a position. While the room has no message, its epoch
+    /// can therefore change, which `resumed` reports.
+    case listening(RoomName, head: RoomHead)
     case publications(RoomName, epoch: UInt64, [Publication])
     /// Messages of a room that matches one of this hub's patterns.
     case patternPublications(RoomName, [Publication])

@@ -47,15 +47,33 @@ final class RequestRouter {
     /// Requests the messages of a room that has gained its first subscriber.
     func register(_ room: HubRoomID) {
         assert(registry[room].subscribers > 0, "only rooms with subscribers are registered")
+        if !registry[room].isStored { registry[room].positions = .granted }
         updateRegistration(of: registry[room], isWanted: true)
     }
 
     func unregister(_ room: HubRoomID) { updateRegistration(of: registry[room], isWanted: false) }
 
+    /// Has the owner store all further messages of a room to which only Redis clients have listened so far.
+    func requestPositions(in room: HubRoomID) {
+        assert(registry[room].positions == .unneeded, "positions are requested once")
+        registry[room].positions = .requested
+        let (name, partition) = (registry[room].name, registry[room].partition)
+        sendToRelay(.register(hub: context.settings.shard, partition, name, count: 0, isStored: true), of: partition)
+    }
+
+    /// Whether Redis clients can use plain channels. Until they can, their messages are stored.
+    var hasPlainChannels: Bool { context.supportsPlainChannels && takeover == nil }
+
+    func mayBePlainChannel(_ room: RoomName) -> Bool {
+        hasPlainChannels && context.settings.namespaces.redisPublishing(in: room) == .offer
+    }
+
     private func updateRegistration(of room: SessionRegistry.Room, isWanted: Bool) {
         let (hub, partition, count) = (context.settings.shard, room.partition, room.reportedCount)
         if let steps = takeover?.updateRegistration(of: room, isWanted: isWanted, hub: hub) {
             for step in steps { perform(step) }
+        } else if isWanted, room.positions == .unneeded {
+            sendToRelay(.listen(hub: hub, partition, room.name, count: count), of: partition)
         } else if isWanted {
             sendToRelay(.register(hub: hub, partition, room.name, count: count, isStored: room.isStored), of: partition)
         } else {

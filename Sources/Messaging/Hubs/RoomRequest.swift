@@ -16,9 +16,14 @@ package enum RoomRequest: Sendable {
     case announce(PartitionID, RoomName, body: ArraySlice<UInt8>)
     /// A best-effort message, answered by `.received`.
     case announceCounted(hub: Int, RequestToken, PartitionID, RoomName, body: ArraySlice<UInt8>)
+    /// A Redis client's message to what may be a plain channel (`RedisPublishing.offer`). Answered by `.received`.
+    case offer(hub: Int, RequestToken, PartitionID, OfferKind, RoomName, body: ArraySlice<UInt8>)
     /// The hub has its first subscriber in the room. `count` is the number of subscribers. With `isStored`, the hub
     /// needs the room's stored messages even if its class has become best-effort.
     case register(hub: Int, PartitionID, RoomName, count: Int32, isStored: Bool = false)
+    /// Like `register`, for a Redis client in what may be a plain channel. Answered by `.listening` or `.registered`.
+    /// Before the hub gives anybody a position in the room, it sends `register` with a count of 0.
+    case listen(hub: Int, PartitionID, RoomName, count: Int32)
     case unregister(hub: Int, PartitionID, RoomName, count: Int32)
     /// Changes the number of subscribers by `delta`. Answered by `.counted` unless the token is 0.
     case subscriberCount(hub: Int, PartitionID, RoomName, delta: Int32, token: UInt64)
@@ -33,6 +38,15 @@ package enum RoomRequest: Sendable {
     case saveCursors(hub: Int, PartitionID, RoomName, token: UInt64)
     indirect case presence(PartitionID, PresenceRequest)
     indirect case lifecycle(PartitionID, RoomName, VisitChange)
+
+    package enum OfferKind: Sendable {
+        /// If the room wants the message stored, the relay stores it.
+        case publish
+        /// In that case, the answer is the error `notStored`, and the sender stores the message itself.
+        case forward
+        /// Like `forward`, but the message may have been passed on before, so the owner does not pass it on.
+        case inquiry
+    }
 
     /// A read from a room's owner.
     package struct Fetch: Sendable {

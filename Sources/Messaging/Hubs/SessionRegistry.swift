@@ -114,6 +114,15 @@ final class SessionRegistry {
     }
 
     struct Room {
+        /// Whether the room's owner knows that sessions here may have positions.
+        enum Positions {
+            /// Only Redis clients have subscribed to what may be a plain channel.
+            case unneeded
+            /// Another client has subscribed since, and waits until the owner knows.
+            case requested
+            case granted
+        }
+
         let name: RoomName
         var policy: NamespacePolicy
         let partition: PartitionID
@@ -123,6 +132,7 @@ final class SessionRegistry {
         var advancedAt = Instant.zero
         /// The room's live position is known.
         var isLive = false
+        var positions = Positions.granted
         var epoch: UInt64 = 0
         /// Former epochs whose positions are still valid up to their ends.
         var formerEpochs: [HubMessage.FormerEpoch] = []

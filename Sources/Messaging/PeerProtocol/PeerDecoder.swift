@@ -124,6 +124,18 @@ struct PeerDecoder {
             let token = try reader.readVarint()
             let room = try roomName()
             return .announceCounted(partition, token: token, room, body: try slice(limit: .max, "body"))
+        case .offer:
+            let partition = try partition()
+            let token = try reader.readVarint()
+            let room = try roomName()
+            return .offer(partition, token: token, room, body: try slice(limit: .max, "body"))
+        case .inquiry:
+            let partition = try partition()
+            let token = try reader.readVarint()
+            return .inquiry(partition, token: token, try roomName())
+        case .wanted:
+            let partition = try partition()
+            return .wanted(partition, token: try reader.readVarint())
         case .received:
             let partition = try partition()
             let token = try reader.readVarint()
@@ -191,7 +203,7 @@ struct PeerDecoder {
         let room = try roomName()
         let flags = try reader.readByte()
         let known = FetchRequest.registerFlag | FetchRequest.linearizableFlag | FetchRequest.authorFlag
-        guard flags & ~(known | FetchRequest.foldFlag) == 0 else {
+        guard flags & ~(known | FetchRequest.foldFlag | FetchRequest.listenFlag) == 0 else {
             throw .unknown(field: "fetch flags", value: UInt64(flags))
         }
         let epoch = try reader.read(UInt64.self)
@@ -210,6 +222,7 @@ struct PeerDecoder {
             consumer: try reader.readBytes(limit: PeerLimits.consumer, "consumer"),
             subscribers: subscribers
         )
+        request.onlyListens = flags & FetchRequest.listenFlag != 0
         if flags & FetchRequest.authorFlag != 0 { request.author = try Author(from: &reader) }
         if flags & FetchRequest.foldFlag != 0 {
             guard let order = FoldOrder(rawValue: try reader.readByte()) else { throw .malformed("order of a read") }

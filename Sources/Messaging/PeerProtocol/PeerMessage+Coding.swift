@@ -82,6 +82,9 @@ extension PeerMessage {
         case .noted: .noted
         case .announceCounted: .announceCounted
         case .received: .received
+        case .offer: .offer
+        case .inquiry: .inquiry
+        case .wanted: .wanted
         case .channelQuery: .channelQuery
         case .channelReply: .channelReply
         case .presence: .presence
@@ -215,10 +218,15 @@ extension PeerMessage {
             writer.writeVarint(changes.former)
             writer.writeVarint(changes.version)
             writer.write(changes.counts)
-        case .noted(let partition, let token):
+        case .noted(let partition, let token), .wanted(let partition, let token):
             writer.write(partition)
             writer.writeVarint(token)
-        case .announceCounted(let partition, let token, let room, let body):
+        case .inquiry(let partition, let token, let room):
+            writer.write(partition)
+            writer.writeVarint(token)
+            writer.writeBytes(room.bytes)
+        case .announceCounted(let partition, let token, let room, let body),
+            .offer(let partition, let token, let room, let body):
             writer.write(partition)
             writer.writeVarint(token)
             writer.writeBytes(room.bytes)
@@ -281,6 +289,7 @@ extension FetchRequest {
     static let linearizableFlag: UInt8 = 2
     static let authorFlag: UInt8 = 4
     static let foldFlag: UInt8 = 16
+    static let listenFlag: UInt8 = 32
 
     func encode(into writer: inout ByteWriter) {
         writer.write(partition)
@@ -288,6 +297,7 @@ extension FetchRequest {
         writer.writeBytes(room.bytes)
         var flags = (register ? FetchRequest.registerFlag : 0) | (linearizable ? FetchRequest.linearizableFlag : 0)
         if foldOrder != nil { flags |= FetchRequest.foldFlag }
+        if onlyListens { flags |= FetchRequest.listenFlag }
         writer.write(author.isKnown ? flags | FetchRequest.authorFlag : flags)
         writer.write(epoch)
         writer.writeVarint(from)

@@ -86,6 +86,7 @@ extension PeerMessage: LinkMessage {
         case .noted(let partition, _): partition
         case .announceCounted(let partition, _, _, _): partition
         case .received(let partition, _, _): partition
+        case .offer(let partition, _, _, _), .inquiry(let partition, _, _), .wanted(let partition, _): partition
         case .channelQuery(let partition, _, _): partition
         case .channelReply(let partition, _, _): partition
         case .presence(let partition, _): partition

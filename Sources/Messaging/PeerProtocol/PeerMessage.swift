@@ -116,6 +116,13 @@ package enum PeerMessage: Equatable, Sendable {
     /// A best-effort publish whose sender wants to know the number of receivers. Answered by `received`.
     case announceCounted(PartitionID, token: UInt64, RoomName, body: ArraySlice<UInt8>)
     case received(PartitionID, token: UInt64, UInt32)
+    /// A Redis client's publish to what may be a plain channel. Answered by `received` if the owner has passed it on,
+    /// or by `wanted`. Since feature level 7, like the two messages that follow.
+    case offer(PartitionID, token: UInt64, RoomName, body: ArraySlice<UInt8>)
+    /// Replaces an offer that may have been passed on already. Answered by `wanted`, or else by `noted`.
+    case inquiry(PartitionID, token: UInt64, RoomName)
+    /// The room is in use, so the sender has to store the message.
+    case wanted(PartitionID, token: UInt64)
     indirect case channelQuery(PartitionID, token: UInt64, ChannelQuery)
     indirect case channelReply(PartitionID, token: UInt64, ChannelReply)
 
@@ -240,6 +247,8 @@ package struct FetchRequest: Equatable, Sendable {
     package var foldOrder: FoldOrder?
     /// With `register`: the number of subscribers that the sender has in the room.
     package var subscribers: UInt32
+    /// With `register`: all of these are Redis clients, which are given no position. Since feature level 7.
+    package var onlyListens = false
 
     package init(
         partition: PartitionID,

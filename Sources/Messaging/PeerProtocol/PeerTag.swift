@@ -65,6 +65,9 @@ enum PeerTag: UInt8 {
     case signal = 130
     case recordsQuery = 131
     case recordsReply = 132
+    case offer = 140
+    case inquiry = 141
+    case wanted = 142
 
     /// Whether the decoded message keeps slices of the frame's bytes.
     var keepsSlices: Bool {
@@ -72,13 +75,14 @@ enum PeerTag: UInt8 {
         case .publish, .announce, .fetch, .fetched, .uninterested, .publications, .acknowledge, .detailedAcknowledge,
             .snapshotChunk,
             .keyRead,
-            .subscribers, .announceCounted, .channelQuery, .channelReply:
+            .subscribers, .announceCounted, .offer, .inquiry, .channelQuery, .channelReply:
             true
         case .raft, .published, .publishRefused, .owners, .keepalive, .snapshotProgress, .snapshotRequest,
             .keyResults, .keyReadReply, .keyServed, .patterns, .noted, .received, .retireRequest, .retire,
             .controlRequest, .controlReply, .standing, .loads, .adminRequest, .adminReply, .pulse, .trackKeys,
             .keysChanged, .copies, .replaying, .digestRequest, .digest, .outvoted, .settings, .patternChanges,
-            .presence, .quotaUsage, .emulation, .overloaded, .quiesce, .wake, .signal, .recordsQuery, .recordsReply:
+            .presence, .quotaUsage, .emulation, .overloaded, .quiesce, .wake, .signal, .recordsQuery, .recordsReply,
+            .wanted:
             false
         }
     }

@@ -197,7 +197,7 @@ package final class Backplane {
             cursors.record(update, isUrgent: isUrgent)
         case .saveCursors(let hub, _, _, let token): cursors.save(hub: hub, token: token)
         // Redis mode has no subscriber counts and no RESP server: Redis clients connect to Redis itself.
-        case .subscriberCount, .patterns, .announceCounted, .channelQuery: break
+        case .subscriberCount, .patterns, .announceCounted, .offer, .listen, .channelQuery: break
         // Redis mode has neither presence nor a lifecycle room.
         case .presence, .lifecycle: break
         }

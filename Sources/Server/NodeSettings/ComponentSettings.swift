@@ -63,6 +63,7 @@ extension NamespacePolicy {
             retentionMilliseconds: namespace.retention.time.milliseconds,
             messageTimeToLive: namespace.messageTTL.milliseconds
         )
+        storesRedisPublishes = namespace.storesRedisPublishes
         guard namespace.isEditable else { return }
         edits = EditRules(
             maxBytes: UInt32(clamping: namespace.maxFoldedSize),

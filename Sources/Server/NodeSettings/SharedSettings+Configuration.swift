@@ -79,6 +79,7 @@ extension SharedSettings {
             let name = "namespace[\(SharedSettings.quote(prefix))]"
             guard let own, let other else { return compare(name, own != nil, other != nil, SharedSettings.presence) }
             compare("\(name).class", own.deliveryClass, other.deliveryClass) { SettingText.quote($0.name) }
+            compare("\(name).store_redis_publishes", own.storesRedisPublishes, other.storesRedisPublishes) { "\($0)" }
             compare("\(name).priority", own.priority, other.priority) { SettingText.quote("\($0)") }
             compare("\(name).retention.time", own.retentionMilliseconds, other.retentionMilliseconds) {
                 SharedSettings.duration($0)

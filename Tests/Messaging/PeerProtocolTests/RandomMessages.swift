@@ -6,7 +6,7 @@ import Rooms
 
 /// Random peer messages of every case, for round trips and as seeds of the fuzzers.
 struct RandomMessages {
-    static let cases = 63
+    static let cases = 66
     static let raftCases = 11
     var random: Xoshiro256
 
@@ -61,6 +61,7 @@ struct RandomMessages {
             )
             request.author = cursorDetails().author
             request.foldOrder = FoldOrder(rawValue: UInt8(truncatingIfNeeded: request.limit % 4))
+            request.onlyListens = request.subscribers % 2 == 0
             return .fetch(request)
         case 6:
             let status: FetchReply.Status = [.ok, .notOwner(node()), .busy, .tooManyCursors][Int(random.below(4))]
@@ -116,6 +117,9 @@ struct RandomMessages {
         case 58: return .emulation(bytes(300))
         case 61: return .recordsQuery(token: number())
         case 62: return .recordsReply(token: number(), revision: number())
+        case 63: return .offer(partition(), token: number(), room(), body: slice(300))
+        case 64: return .inquiry(partition(), token: number(), room())
+        case 65: return .wanted(partition(), token: number())
         case 60:
             let signals: [RelaySignal] = [
                 .registered(RunID(random.next())), .pause(round: number()), .paused(round: number()), .resume, .busy,

@@ -7,7 +7,8 @@ import Rooms
 /// Works off the forwarding queue of a key partition while one owner accepts writes.
 ///
 /// It sends only what is committed, and repeats it until the room's partition has decided it. That partition recognizes
-/// repeats by their `ForwardStamp`, whichever owner has sent them.
+/// repeats by their `ForwardStamp`, whichever owner has sent them. Messages to what may be plain channels first pass
+/// through a `MessageTriage`.
 final class MessageForwarder {
     /// The messages for one partition of rooms. One that is unavailable holds up no other.
     private struct Lane {
@@ -21,11 +22,13 @@ final class MessageForwarder {
         var retryAt: Instant?
     }
 
-    private static let window = InFlight.Amount(commands: 4096, bytes: 4 << 20)
-    private static let retryPause = Interval.milliseconds(50)
+    static let window = InFlight.Amount(commands: 4096, bytes: 4 << 20)
+    static let retryPause = Interval.milliseconds(50)
 
-    private unowned let owner: KeyOwner
+    unowned let owner: KeyOwner
     private var lanes: [PartitionID: Lane] = [:]
+    /// Only for partitions that have had a message to what may be a plain channel.
+    private var triages: [PartitionID: MessageTriage] = [:]
     private var lastTaken: UInt64 = 0
     /// The messages that are decided, which the log does not know yet.
     private var decided: [UInt64] = []
@@ -65,20 +68,34 @@ final class MessageForwarder {
             return finish(entry.number, .failure(refusal))
         }
         let partition = context.settings.hub.map.partition(of: message.room)
-        lanes[partition, default: Lane()].queue.append(message)
-        if lanes[partition]?.retryAt != nil { owner.forwarded(entry.number, .success(0)) }
+        let isOffered = context.hub.mayBePlainChannel(message.room)
+        if isOffered, triages[partition] == nil { triages[partition] = MessageTriage(self, partition) }
+        guard let triage = triages[partition], isOffered || !triage.isEmpty else {
+            return store(message, in: partition)
+        }
+        triage.add(message, isOffered: isOffered)
     }
 
-    private func finish(_ number: UInt64, _ result: Result<Int, RequestError>) {
+    /// Queues a message for `send`. The messages for one partition must come in the order of their numbers.
+    func store(_ message: ScriptMessage, in partition: PartitionID) {
+        assert(lanes[partition]?.queue.last?.entry.number ?? 0 < message.entry.number, "messages keep their order")
+        lanes[partition, default: Lane()].queue.append(message)
+        if lanes[partition]?.retryAt != nil { owner.forwarded(message.entry.number, .success(0)) }
+    }
+
+    func finish(_ number: UInt64, _ result: Result<Int, RequestError>) {
         decided.append(number)
         owner.forwarded(number, result)
     }
 
     private func sendAll() {
+        for partition in triages.filter({ !$0.value.isEmpty }).keys.sorted(by: { $0.rawValue < $1.rawValue }) {
+            triages[partition]?.send()
+        }
         for partition in lanes.keys.sorted(by: { $0.rawValue < $1.rawValue }) { send(to: partition) }
     }
 
-    private func send(to partition: PartitionID) {
+    func send(to partition: PartitionID) {
         guard var lane = lanes.removeValue(forKey: partition) else { return }
         defer { lanes[partition] = lane }
         let limit = lane.retryAt.map { $0 <= context.now ? 1 : 0 } ?? MessageForwarder.window.commands

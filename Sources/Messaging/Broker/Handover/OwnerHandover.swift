@@ -62,7 +62,7 @@ final class OwnerHandover {
             node != context.settings.node && context.peers[node].map { !$0.isUp || $0.isSuspected } != false
         }
         if phase == .pausing, awaited.isEmpty { phase = .applying }
-        if phase == .applying, !owner.hasOpenEntry, !owner.hasQueued, owner.hasAppliedAll {
+        if phase == .applying, !owner.hasOpenEntry, !owner.hasQueued, !owner.holdsMessages, owner.hasAppliedAll {
             phase = .flushing
             beginRound()
         }

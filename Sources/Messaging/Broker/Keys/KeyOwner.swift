@@ -45,6 +45,8 @@ final class KeyOwner: Owner {
     private var publisher: KeyPublisher
     /// Nil until the forwarding queue has messages, and while writes are stopped.
     private var forwarder: MessageForwarder?
+    /// The last message that was in the forwarding queue when writes began or resumed. Nil while they are stopped.
+    private(set) var lastInheritedMessage: UInt64?
     /// Nil until keys have dependencies in this ownership.
     private var invalidator: DependentInvalidator?
     /// A script has been slow on the event loop in this turn, whose time is therefore out of date.
@@ -91,19 +93,27 @@ final class KeyOwner: Owner {
         return writer.bytes
     }
 
+    private func noteInheritedMessages() {
+        guard acceptsWrites, lastInheritedMessage == nil else { return }
+        lastInheritedMessage = withState { $0.keyspace.messages.lastNumber }
+    }
+
     override func settingsChanged() {
+        noteInheritedMessages()
         levels.beginStream()
         if let addSettings = levels.changedSettings(at: levels.ofNextEntry) { gather(addSettings) }
     }
 
     override func began() {
         answers = if case .earlyOnceServing = answers, acceptsWrites { .early(Speculation(state)) } else { .committed }
+        noteInheritedMessages()
         levels.beginStream()
         if state.keyspace.level >= FeatureLevel.keyEffects { effects.removeAll(where: KeyPublisher.isSentOnce) }
     }
 
     override func writesStopped() {
         forwarder = nil
+        lastInheritedMessage = nil
         release(publisher.takeOverdue(at: .distantFuture))
     }
 
@@ -140,6 +150,7 @@ final class KeyOwner: Owner {
         publisher.dropAll()
         invalidator = nil
         forwarder = nil
+        lastInheritedMessage = nil
         // A relay repeats its request by itself. A hub's read is only known here, so it is passed on.
         for read in waiting { if case .hub = read.requester { reads.refuse(read) } }
     }

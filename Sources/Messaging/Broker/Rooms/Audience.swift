@@ -10,6 +10,8 @@ struct Audience {
     private struct Listeners {
         var node: NodeID
         var subscribers: UInt32
+        /// See `FetchRequest.onlyListens`.
+        var onlyListens: Bool
         /// False from the loss of the node's link until the node registers the room again.
         var isConfirmed = true
     }
@@ -31,6 +33,9 @@ struct Audience {
     var isEmpty: Bool { rooms.isEmpty && patterns.allSatisfy { $0.list.isEmpty } }
 
     func hasListeners(_ room: RoomName) -> Bool { rooms[room] != nil }
+
+    /// Whether any of the room's subscribers may have a position.
+    func hasPositions(in room: RoomName) -> Bool { rooms[room]?.contains { !$0.onlyListens } ?? false }
 
     /// Returns the nodes that a message of the room is sent to, and the total number of subscribers there.
     func listeners(to room: RoomName) -> (nodes: [NodeID], receivers: Int) {
@@ -55,8 +60,8 @@ struct Audience {
 
     // MARK: Registrations
 
-    mutating func register(_ node: NodeID, in room: RoomName, subscribers: UInt32) {
-        let listeners = Listeners(node: node, subscribers: subscribers)
+    mutating func register(_ node: NodeID, in room: RoomName, subscribers: UInt32, onlyListens: Bool = false) {
+        let listeners = Listeners(node: node, subscribers: subscribers, onlyListens: onlyListens)
         guard let index = rooms.index(forKey: room) else { return rooms[room.compacted()] = [listeners] }
         if let row = rooms.values[index].firstIndex(where: { $0.node == node }) {
             rooms.values[index][row] = listeners
@@ -68,8 +73,8 @@ struct Audience {
     /// Ignores rooms that the node has not registered. Otherwise a count that arrives after the node has left the room
     /// would add the room again.
     mutating func count(_ node: NodeID, in room: RoomName, subscribers: UInt32) {
-        guard rooms[room]?.contains(where: { $0.node == node }) == true else { return }
-        register(node, in: room, subscribers: subscribers)
+        guard let known = rooms[room]?.first(where: { $0.node == node }) else { return }
+        register(node, in: room, subscribers: subscribers, onlyListens: known.onlyListens)
     }
 
     /// Returns true if the room has no listeners left.
@@ -83,7 +88,9 @@ struct Audience {
     /// The node's link is lost. Its subscribers still count, because a link that was only reset is back in a moment.
     mutating func distrust(_ node: NodeID) {
         rooms = rooms.mapValues { rows in
-            rows.map { $0.node == node ? Listeners(node: node, subscribers: $0.subscribers, isConfirmed: false) : $0 }
+            var rows = rows
+            for row in rows.indices where rows[row].node == node { rows[row].isConfirmed = false }
+            return rows
         }
         unconfirmedPatterns.insert(node)
         distrusted.insert(node)

@@ -66,7 +66,7 @@ package final class PrefixWatch {
         written.append((room, offset))
     }
 
-    private func matches(_ room: RoomName) -> Bool {
+    func matches(_ room: RoomName) -> Bool {
         room.bytes.starts(with: prefix) && !room.bytes.starts(with: excluded)
     }
 

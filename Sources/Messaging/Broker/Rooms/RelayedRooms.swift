@@ -20,6 +20,15 @@ final class RelayedRooms {
             case live
         }
 
+        /// Whether the owner knows that this node's clients may have positions in the room.
+        enum Positions {
+            /// All hubs only listen.
+            case unneeded
+            /// The next answer of the owner will be to a registration that says so.
+            case requested
+            case granted
+        }
+
         /// The hubs that have subscribers in the room.
         var hubs = ShardSet()
         /// The hubs that wait for the owner's answer.
@@ -27,6 +36,7 @@ final class RelayedRooms {
         /// Like `waiting`, but these hubs need the room's position, and so cannot begin without an owner.
         var waitingForPosition = ShardSet()
         var state = State.wanted
+        var positions = Positions.unneeded
         /// Whether the room's delivery class stores messages in the log, according to this node's settings.
         var isStored: Bool
         /// The number of subscribers on all hubs.
@@ -100,11 +110,29 @@ final class RelayedRooms {
     /// Adds a hub and its `count` subscribers to the room. The hub gets `.registered` once the room is live. For a
     /// best-effort room, it also gets that answer if the owner stays unreachable, unless it `needsPosition`.
     func register(_ name: RoomName, hub: Int, count: Int32, needsPosition: Bool) {
-        if rooms[name] == nil {
-            rooms[name] = Room(isStored: isStored(name))
-            order.append(name)
-            hasWanted = true
+        addIfNew(name)
+        if rooms[name]?.positions == .unneeded {
+            rooms[name]?.positions = .requested
+            if case .registering(let token) = rooms[name]?.state { relay.cancelRegistration(token) }
+            want(name)
         }
+        join(name, hub: hub, count: count, needsPosition: needsPosition)
+    }
+
+    /// The same for a stored room in which the hub gives its subscribers no positions.
+    func listen(to name: RoomName, hub: Int, count: Int32) {
+        addIfNew(name)
+        join(name, hub: hub, count: count, needsPosition: true)
+    }
+
+    private func addIfNew(_ name: RoomName) {
+        guard rooms[name] == nil else { return }
+        rooms[name] = Room(isStored: isStored(name))
+        order.append(name)
+        hasWanted = true
+    }
+
+    private func join(_ name: RoomName, hub: Int, count: Int32, needsPosition: Bool) {
         rooms[name]?.hubs.insert(hub)
         if needsPosition { rooms[name]?.waitingForPosition.insert(hub) } else { rooms[name]?.waiting.insert(hub) }
         rooms[name]?.subscribers += count
@@ -144,7 +172,7 @@ final class RelayedRooms {
     private func register(_ name: RoomName) {
         // `order` also has rooms that no hub wants any more.
         guard let room = rooms[name] else { return }
-        let request = FetchRequest(
+        var request = FetchRequest(
             partition: relay.partition,
             token: 0,
             room: name,
@@ -154,6 +182,7 @@ final class RelayedRooms {
             limit: UInt32(context.settings.historyLimit),
             subscribers: UInt32(clamping: room.subscribers)
         )
+        request.onlyListens = room.positions == .unneeded
         let token = relay.addRegistration(request)
         rooms[name]?.state = .registering(token)
         relay.send(request: token)
@@ -179,7 +208,9 @@ final class RelayedRooms {
     private func answerWaiting(_ name: RoomName) {
         guard let room = rooms[name] else { return }
         let head = RoomHead(epoch: room.epoch, first: 0, next: room.next)
-        let answer = HubMessage.registered(name, head: head, live: true, former: room.formerEpochs)
+        let answer: HubMessage =
+            room.positions == .unneeded
+            ? .listening(name, head: head) : .registered(name, head: head, live: true, former: room.formerEpochs)
         rooms[name]?.waiting = ShardSet()
         notify(answer, hubs: room.waiting)
         guard room.state == .live else { return }
@@ -209,7 +240,10 @@ final class RelayedRooms {
         } else if epoch != room.epoch || max(first.offset, last.offset) >= room.next {
             // There is a hole in the offsets. The owner's log has the missing messages, whatever the reason.
             context.counters.gapsRepaired += 1
-            if room.next == 1, first.offset == 1 { rooms[name]?.nextEpoch = epoch }
+            // A plain channel may have had messages before its first stored one.
+            if room.next == 1, first.offset == 1, context.shared.namespaces.redisPublishing(in: name) != .offer {
+                rooms[name]?.nextEpoch = epoch
+            }
             register(name)
         }
     }
@@ -246,7 +280,16 @@ final class RelayedRooms {
         rooms[name]?.formerEpochs = reply.continuedEpochs.map {
             HubMessage.FormerEpoch(epoch: $0.epoch, end: $0.offset)
         }
-        if !room.isStored, room.epoch != 0, room.epoch != reply.head.epoch {
+        if room.positions == .requested { rooms[name]?.positions = .granted }
+        if room.positions != .granted, room.isStored, room.next == 1, room.epoch != reply.head.epoch,
+            reply.lineage.isEmpty
+        {
+            // The owner does not keep the epoch of a plain channel. Nobody has a position in the old one, and any
+            // stored messages are newer than the subscriptions.
+            rooms[name]?.epoch = reply.head.epoch
+            notify(.resumed(name, epoch: reply.head.epoch, next: 1), hubs: room.hubs)
+            if reply.head.next > 1 { return register(name) }
+        } else if !room.isStored, room.epoch != 0, room.epoch != reply.head.epoch {
             // A best-effort room has a new epoch. Only hubs in which it is still stored heed the `resetNotice`.
             //
             // The owner may already store the room's messages, if it has learned of a new delivery class before this

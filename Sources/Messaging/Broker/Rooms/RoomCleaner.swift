@@ -72,12 +72,15 @@ final class RoomCleaner {
 
     func ownershipEnded() { deletions.ownershipEnded() }
 
-    /// A command that deletes rooms was applied.
-    func roomsWereDeleted() { deletions.ended() }
+    /// A command that deletes rooms, or begins an era, was applied.
+    func roomsWereDeleted(_ count: Int) { deletions.ended(isEmpty: count == 0) }
 
     /// Whether a node may *register* the room, that is, tell this owner that it has subscribers there. False while the
     /// room may be about to be deleted; the owner then answers `.busy`.
-    func mayRegister(_ room: RoomName) -> Bool { deletions.mayRegister(room, owner.state, owner.audience) }
+    func mayRegister(_ room: RoomName, onlyListens: Bool) -> Bool {
+        if onlyListens, !owner.withState({ $0.contains(room) }) { return true }
+        return deletions.mayRegister(room, owner.state, owner.audience)
+    }
 
     /// - Parameter isPressing: the partition is near its limit of rooms, so empty rooms are deleted without the grace
     ///   period `BrokerSettings.vacancy`.
@@ -119,5 +122,31 @@ final class RoomCleaner {
             registrationTime: context.settings.registrationTime,
             vacancy: context.settings.vacancy
         )
+    }
+
+    // MARK: Positions in rooms that do not exist
+
+    func noteFounded() { deletions.noteFounded() }
+    func notePositionsUnknown() { deletions.notePositionsUnknown() }
+
+    /// A read has given a client the epoch of a room that does not exist.
+    func noteTold(_ room: RoomName) { deletions.noteTold(room, inEra: owner.withState { $0.era }, owner.audience) }
+
+    /// Whether the room exists, or a client is known to have a position in it.
+    func isInUse(_ room: RoomName) -> Bool {
+        owner.withState { $0.hasLastingEpoch(room) } || deletions.wasTold(room) || owner.audience.hasPositions(in: room)
+    }
+
+    /// Whether no client has a valid position in a room for which `isInUse` is false.
+    var knowsAllPositions: Bool { deletions.knowsAllPositions(inEra: owner.withState { $0.era }) }
+
+    /// Proposes a new era, after which this owner `knowsAllPositions`.
+    func closeEra() {
+        // Snapshots of earlier formats have no eras. The owner is about to adopt a later one.
+        guard owner.withState({ $0.format >= PartitionFormat.deletion }),
+            let commands = deletions.closeEra(owner.state, owner.audience)
+        else { return }
+        for command in commands { owner.gather { $0.end([], told: command.told) } }
+        owner.gather { $0.newEra() }
     }
 }

@@ -10,6 +10,7 @@ final class RoomOwner: Owner {
     private enum Read {
         case history(FetchRequest)
         case table(TableQuery, token: UInt64)
+        case offers(round: UInt64)
     }
 
     /// The rooms of the partition.
@@ -28,7 +29,8 @@ final class RoomOwner: Owner {
     private var foldedReads: FoldedReads!
     private var expectedReaders = ExpectedReaders()
     private(set) var cursors: CursorKeeper!
-    private var cleaner: RoomCleaner!
+    private(set) var cleaner: RoomCleaner!
+    private(set) var offers: OfferIntake!
     private var sweeper: LogSweeper!
     private let releasing = PacedTask(.timers)
     private let tableKeeping = PacedTask(.timers)
@@ -36,6 +38,10 @@ final class RoomOwner: Owner {
     /// The epochs' seed when this leader found the partition in doubt. It does not serve before there are new epochs,
     /// because clients may know messages that are lost, at offsets that are used again.
     private var outdated: (term: Term, seed: UInt64)?
+    /// The term in which this replica has proposed the partition's first configuration.
+    private var foundingTerm: Term?
+    /// Nodes were given `PartitionState.provisionalEpoch`s, which have to be replaced after a promotion.
+    private var hasProvisionalEpochs = false
     /// The format that a command in the log will change the state to when it is applied. Otherwise 0.
     private var adopting: UInt8 = 0
     /// The namespaces that this owner last wrote to the log.
@@ -63,6 +69,7 @@ final class RoomOwner: Owner {
         foldedReads = FoldedReads(self)
         cursors = CursorKeeper(self)
         cleaner = RoomCleaner(self)
+        offers = OfferIntake(self)
     }
 
     /// Gives access to the rooms in place. A computed property of `state` would copy all fields first.
@@ -87,14 +94,18 @@ final class RoomOwner: Owner {
 
     override var isBegun: Bool { state.epochSeed != 0 && !isInDoubt }
 
-    /// What all replicas can read. A partition that has been editable proves the feature level, which a starting node
-    /// may not know yet.
+    /// What all replicas can read. A partition that has been editable or has plain channels proves a feature level,
+    /// which a starting node may not know yet.
     private var namespaces: NamespaceTable {
-        context.shared.namespaces.limited(to: state.mayHaveChanges ? FeatureLevel.edits : context.featureLevel)
+        var level = context.featureLevel
+        if state.mayHaveChanges { level = max(level, FeatureLevel.edits) }
+        if state.namespaces?.hasPlainChannels == true { level = max(level, FeatureLevel.plainChannels) }
+        return context.shared.namespaces.limited(to: level)
     }
 
     override func configuration() -> [UInt8]? {
         guard !isBegun || state.namespaces != namespaces else { return nil }
+        if state.epochSeed == 0 { foundingTerm = replica.raft.term }
         var batch = RoomEntryWriter(timestamp: newestTime)
         configure(namespaces, in: &batch)
         if isInDoubt {
@@ -109,6 +120,8 @@ final class RoomOwner: Owner {
         let wanted = namespaces
         guard acceptsWrites, (configured ?? state.namespaces) != wanted else { return }
         configured = wanted
+        // Reads are recorded only where the namespace has plain channels.
+        cleaner.notePositionsUnknown()
         gather { configure(wanted, in: &$0) }
     }
 
@@ -124,6 +137,7 @@ final class RoomOwner: Owner {
     override func began() {
         hasInheritedEffects = !effects.isEmpty
         cleaner.noteLostRegistrations()
+        if foundingTerm.take() == term { cleaner.noteFounded() }
         if withState({ $0.roomCount }) > 0 { expectedReaders.addAll(at: now) }
         // The feature level may have risen while the first configuration was being written.
         if context.shared.namespaces.hasEditableRooms { settingsChanged() }
@@ -137,6 +151,8 @@ final class RoomOwner: Owner {
         cursors.ownershipEnded()
         reads = ConfirmedReads()
         foldedReads.dropAll()
+        offers.dropAll()
+        hasProvisionalEpochs = false
         expectedReaders = ExpectedReaders()
         cleaner.ownershipEnded()
     }
@@ -147,6 +163,7 @@ final class RoomOwner: Owner {
         sweeper.stop()
         folds.stop()
         intake.stop()
+        cleaner.notePositionsUnknown()
         adopting = 0
         configured = nil
         writtenKeyLimit = nil
@@ -199,6 +216,7 @@ final class RoomOwner: Owner {
     // MARK: Proposing
 
     override var hasOpenEntry: Bool { batch != nil }
+    override var holdsMessages: Bool { !offers.isEmpty }
 
     override func takeOpenEntry() -> [UInt8]? {
         defer { batch = nil }
@@ -261,7 +279,7 @@ final class RoomOwner: Owner {
         for effect in effects {
             guard case .published(let relay, let sequence, let room, var outcome, let publication) = effect else {
                 switch effect {
-                case .roomsDeleted: cleaner.roomsWereDeleted()
+                case .roomsDeleted(let count): cleaner.roomsWereDeleted(count)
                 case .moved(let upTo): sweeper.continueSweep(movedBelow: upTo)
                 case .released(let room, let epoch, let publication):
                     context.counters.scheduledPublishes += 1
@@ -316,6 +334,7 @@ final class RoomOwner: Owner {
                 context.send(.publications(partition, room, epoch: epoch, []), to: node)
             }
         }
+        offers.advance()
     }
 
     /// Sends a best-effort message to the room's subscribers. The owner's order is the order of the room, and nothing
@@ -356,7 +375,8 @@ final class RoomOwner: Owner {
     }
 
     func remove(_ node: NodeID, from room: RoomName) {
-        guard audience.remove(node, from: room) else { return }
+        let isRoom = audience.hasPositions(in: room) || withState { $0.contains(room) }
+        guard audience.remove(node, from: room), isRoom else { return }
         state.delayVacancy(of: room, until: time)
         expectedReaders.add(room, at: now)
     }
@@ -473,7 +493,13 @@ final class RoomOwner: Owner {
         return true
     }
 
-    override func closeReads() { reads.close() }
+    /// The same for the offers of this round.
+    func confirmOffers(round: UInt64) -> Bool { confirm(.offers(round: round), for: context.settings.node) }
+
+    override func closeReads() {
+        reads.close()
+        offers.closeRound()
+    }
 
     override func serveReads(_ answers: [ReadState]) {
         guard !reads.isEmpty else { return }
@@ -481,6 +507,7 @@ final class RoomOwner: Owner {
         for ((read, node), _) in reads.takeReady(applied: replica.raft.appliedIndex) {
             switch read {
             case .history(let request): answer(request, to: node)
+            case .offers(let round): offers.noteConfirmed(round: round)
             case .table(let query, let token):
                 perform(.replies) { [self] in
                     let page = state.page(query, at: max(state.now, context.wall))
@@ -493,7 +520,9 @@ final class RoomOwner: Owner {
 
     func answer(_ request: FetchRequest, to node: NodeID) {
         let room = request.room
-        if request.register, !cleaner.mayRegister(room) { return context.send(request.reply(.busy), to: node) }
+        if request.register, !cleaner.mayRegister(room, onlyListens: request.onlyListens) {
+            return context.send(request.reply(.busy), to: node)
+        }
         if !request.consumer.isEmpty, state.cursor(request.consumer, in: room) == nil,
             state.refusesCursor(in: room, of: request.author)
         {
@@ -502,7 +531,8 @@ final class RoomOwner: Owner {
         }
         let time = max(state.now, context.wall)
         let readsHeld = isHeld(room, by: request.consumer)
-        let head = readsHeld ? state.head(of: room) : state.head(of: room, at: time)
+        var head = readsHeld ? state.head(of: room) : state.head(of: room, at: time)
+        if head.next == 1, !request.onlyListens { prepareFirstPosition(in: room, epoch: &head.epoch) }
         if !acceptsWrites, request.linearizable, request.epoch == head.epoch, request.from > head.next {
             // The client comes from the primary, and is ahead of this copy. Its relay asks again.
             return context.send(request.reply(.notOwner(nil)), to: node)
@@ -515,7 +545,9 @@ final class RoomOwner: Owner {
         reply.keepsFirstCursor =
             reply.cursor != nil && !reply.isCursorOfFormerEpoch && CursorStarts.isSupported(by: request)
         let isOtherEpoch = request.epoch != 0 && request.epoch != head.epoch
-        if request.register { audience.register(node, in: room, subscribers: request.subscribers) }
+        if request.register {
+            audience.register(node, in: room, subscribers: request.subscribers, onlyListens: request.onlyListens)
+        }
         if request.register || isOtherEpoch { reply.continuedEpochs = withState { $0.continuedEpochs(of: room) } }
         if request.register, isOtherEpoch { reply.lineage = state.lineage(of: room) }
         if !audience.hasListeners(room) { expectedReaders.add(room, at: now) }
@@ -543,6 +575,18 @@ final class RoomOwner: Owner {
         }
     }
 
+    /// A client is about to get a position before the room's first message. If the name is a plain channel, this makes
+    /// sure that its messages are stored from now on. A standby cannot, and replaces the epoch with an invalid one.
+    private func prepareFirstPosition(in room: RoomName, epoch: inout UInt64) {
+        guard !withState({ $0.hasLastingEpoch(room) }) else { return }
+        if withState({ $0.copy.mode == .following && $0.namespaces?.redisPublishing(in: room) == .offer }) {
+            epoch = withState { $0.provisionalEpoch(of: room) }
+            hasProvisionalEpochs = true
+        } else if context.shared.namespaces.redisPublishing(in: room) == .offer {
+            cleaner.noteTold(room)
+        }
+    }
+
     /// Whether the consumer's cursor keeps the room's messages beyond their retention.
     func isHeld(_ room: RoomName, by consumer: [UInt8]) -> Bool {
         !consumer.isEmpty && withState { $0.cursorDetails(consumer, in: room).backlogLimit > 0 }
@@ -554,7 +598,9 @@ final class RoomOwner: Owner {
         withState { $0.isReleaseDue(at: time) || $0.nextKeyExpiry ?? .max <= time }
     }
 
-    var needsTicks: Bool { foldedReads.isWaiting || acceptsWrites && (tables?.needsTicks == true || folds.hasWork) }
+    var needsTicks: Bool {
+        foldedReads.isWaiting || !offers.isEmpty || acceptsWrites && (tables?.needsTicks == true || folds.hasWork)
+    }
 
     private func advanceFolds() {
         folds.advance()
@@ -565,6 +611,8 @@ final class RoomOwner: Owner {
     override func housekeep() {
         presence?.tick()
         answerEarlyQueries()
+        offers.advance()
+        if acceptsWrites, exchange(&hasProvisionalEpochs, with: false) { historyWasReset() }
         if withState({ $0.mayHaveChanges }) { advanceFolds() }
         guard acceptsWrites, context.settings.publishesByItself else { return }
         let time = timeOfEntry()

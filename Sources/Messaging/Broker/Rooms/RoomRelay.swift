@@ -11,6 +11,15 @@ import Rooms
 /// `RelayedRooms` keeps the registrations of the rooms. This class keeps all requests to the owner, and repeats them
 /// until they are answered.
 final class RoomRelay: Relay {
+    /// See `RoomRequest.offer`.
+    struct Offer {
+        let hub: Int
+        let token: RequestToken
+        let kind: RoomRequest.OfferKind
+        let room: RoomName
+        let body: ArraySlice<UInt8>
+    }
+
     private enum Question {
         /// Registers a room, and asks for the messages since it was last live.
         case registration(FetchRequest)
@@ -22,6 +31,8 @@ final class RoomRelay: Relay {
         /// at that time.
         case patterns(hub: Int, token: UInt64)
         case announce(hub: Int, RequestToken)
+        /// The next owner gets only an inquiry about it.
+        case offer(Offer)
         case channels(ChannelQuery, hub: Int, token: UInt64)
         /// Answered when everything sent before it has reached the owner. It travels as an empty list of subscriber
         /// counts, which owners of all versions acknowledge.
@@ -29,7 +40,12 @@ final class RoomRelay: Relay {
 
         var isRegistration: Bool { if case .registration = self { true } else { false } }
         /// Repeating the request would publish a second message.
-        var isSentOnce: Bool { if case .announce = self { true } else { false } }
+        var isSentOnce: Bool {
+            switch self {
+            case .announce, .offer: true
+            default: false
+            }
+        }
     }
 
     private var rooms: RelayedRooms!
@@ -68,6 +84,7 @@ final class RoomRelay: Relay {
         patterns.ownerChanged()
         if !patterns.isEmpty { sendAllPatterns(token: 0) }
         failUnanswerableMessages()
+        for (token, room) in unansweredOffers { send(.inquiry(partition, token: token, room)) }
         for token in requests.tokens {
             if let question = requests[token], !question.isRegistration, !question.isSentOnce { send(request: token) }
         }
@@ -77,8 +94,23 @@ final class RoomRelay: Relay {
     private func failUnanswerableMessages() {
         var unsent: Set<UInt64> = []
         for case .announceCounted(_, let token, _, _) in held { unsent.insert(token) }
-        for token in requests.tokens where requests[token]?.isSentOnce == true && !unsent.contains(token) {
-            fail(token, .timeout)
+        for token in requests.tokens where !unsent.contains(token) {
+            if case .announce? = requests[token] { fail(token, .timeout) }
+        }
+    }
+
+    /// The offers that have been sent to an owner, oldest first.
+    private var unansweredOffers: [(token: UInt64, room: RoomName)] {
+        var unsent: Set<UInt64> = []
+        for message in held {
+            switch message {
+            case .offer(_, let token, _, _), .inquiry(_, let token, _): unsent.insert(token)
+            default: break
+            }
+        }
+        return requests.tokens.compactMap { token in
+            guard case .offer(let offer)? = requests[token], !unsent.contains(token) else { return nil }
+            return (token, offer.room)
         }
     }
 
@@ -96,6 +128,7 @@ final class RoomRelay: Relay {
     override func settingsChanged() { rooms.settingsChanged() }
 
     override func degraded() {
+        for (token, _) in unansweredOffers { fail(token, .timeout) }
         for message in takeHeld() {
             if case .announce(_, let room, let body) = message { _ = deliverHere(room, body) }
             guard case .announceCounted(_, let token, let room, let body) = message,
@@ -243,6 +276,33 @@ final class RoomRelay: Relay {
         sendOnce(.announceCounted(partition, token: request, room, body: body))
     }
 
+    /// Unlike a best-effort message, an offer fails without an owner, because the room may have to store it.
+    func offer(_ offer: Offer) {
+        guard !isDegraded else { return context.notify(.received(offer.token, .failure(.noQuorum)), to: offer.hub) }
+        let token = requests.add(.offer(offer), until: now + context.settings.requestTimeout)
+        requests.noteSent(token, at: now)
+        if offer.kind == .inquiry {
+            sendOnce(.inquiry(partition, token: token, offer.room))
+        } else {
+            sendOnce(.offer(partition, token: token, offer.room, body: offer.body))
+        }
+    }
+
+    private func finish(_ offer: Offer, with answer: ChannelAnswer) {
+        let result: Result<Int, RequestError>
+        switch answer {
+        case .wanted where offer.kind == .publish:
+            let command = PlainPublish.encoded(room: offer.room, body: offer.body)
+            let deadline = now + context.settings.hub.requestTimeout
+            return publish(command[...], hub: offer.hub, token: offer.token, deadline: deadline, isCounted: true)
+        case .wanted: result = .failure(.notStored)
+        case .received(let receivers): result = .success(receivers)
+        // It is a plain channel, and the message may or may not have been passed on.
+        case .noted, .channels: result = offer.kind == .publish ? .failure(.timeout) : .success(0)
+        }
+        context.notify(.received(offer.token, result), to: offer.hub)
+    }
+
     /// If no owner appears that orders the messages, this node's own subscribers still get them. Returns their number.
     private func deliverHere(_ room: RoomName, _ body: ArraySlice<UInt8>) -> Int {
         let publications = [Publication(offset: 0, timestamp: context.wall, body: body)]
@@ -260,6 +320,8 @@ final class RoomRelay: Relay {
     func register(_ name: RoomName, hub: Int, count: Int32, needsPosition: Bool = false) {
         rooms.register(name, hub: hub, count: count, needsPosition: needsPosition)
     }
+
+    func listen(to name: RoomName, hub: Int, count: Int32) { rooms.listen(to: name, hub: hub, count: count) }
 
     func unregister(_ name: RoomName, hub: Int, count: Int32) { rooms.unregister(name, hub: hub, count: count) }
 
@@ -339,7 +401,7 @@ final class RoomRelay: Relay {
             context.send(.subscribers(partition, token: token, [count]), to: owner)
         case .receipt: context.send(.subscribers(partition, token: token, []), to: owner)
         case .patterns: sendAllPatterns(token: token)
-        case .announce: assertionFailure("a message is sent only once")
+        case .announce, .offer: assertionFailure("a message is sent only once")
         case .channels(let query, _, _): context.send(.channelQuery(partition, token: token, query), to: owner)
         }
     }
@@ -354,7 +416,7 @@ final class RoomRelay: Relay {
             case .registration(let request)?:
                 requests.remove(token)
                 rooms.registrationTimedOut(token, of: request.room)
-            case .announce?:
+            case .announce?, .offer?:
                 // It is never repeated, and it or its answer may only be waiting for a full link.
                 guard requests.isOverdue(token, at: now) else { continue }
                 fail(token, .timeout)
@@ -367,8 +429,11 @@ final class RoomRelay: Relay {
     /// Clients that reconnect after a timeout would otherwise pile up messages in front of a full link.
     private func dropUnwantedMessages() {
         for message in takeHeld() {
-            if case .announceCounted(_, let token, _, _) = message, requests[token] == nil { continue }
-            sendOnce(message)
+            switch message {
+            case .announceCounted(_, let token, _, _), .offer(_, let token, _, _), .inquiry(_, let token, _):
+                if requests[token] != nil { sendOnce(message) }
+            default: sendOnce(message)
+            }
         }
     }
 
@@ -407,6 +472,7 @@ final class RoomRelay: Relay {
         case .fetch(_, let hub, let fetch):
             context.notify(.fetched(token: fetch.token, fetch.room, .failure(error)), to: hub)
         case .announce(let hub, let request): context.notify(.received(request, .failure(error)), to: hub)
+        case .offer(let offer): context.notify(.received(offer.token, .failure(error)), to: offer.hub)
         case .channels(_, RoomRelay.ownHub, _): lifecycle?.read(nil)
         case .channels(_, let hub, let number):
             context.notify(.channelReply(token: number, partition, .failure(error)), to: hub)
@@ -471,6 +537,7 @@ final class RoomRelay: Relay {
     enum ChannelAnswer {
         case noted
         case received(Int)
+        case wanted
         case channels(ChannelReply)
     }
 
@@ -481,6 +548,7 @@ final class RoomRelay: Relay {
             context.notify(.counted(token: number), to: hub)
         case (.announce(let hub, let request)?, .received(let receivers)):
             context.notify(.received(request, .success(receivers)), to: hub)
+        case (.offer(let offer)?, _): finish(offer, with: answer)
         case (.channels(_, RoomRelay.ownHub, _)?, .channels(.table(let page))): lifecycle?.read(page)
         case (.channels(_, let hub, let number)?, .channels(let reply)):
             context.notify(.channelReply(token: number, partition, .success(reply)), to: hub)

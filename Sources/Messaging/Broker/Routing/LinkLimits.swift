@@ -86,7 +86,8 @@ extension PeerMessage {
             guard case .append(let request) = message.body else { return 0 }
             return request.entries.reduce(0) { $0 + $1.data.count }
         case .publish(let stream): return stream.commands.reduce(0) { $0 + $1.count }
-        case .announce(_, _, let body), .announceCounted(_, _, _, let body): return body.count
+        case .announce(_, _, let body), .announceCounted(_, _, _, let body), .offer(_, _, _, let body):
+            return body.count
         case .publications(_, _, _, let publications): return size(publications)
         // The bulk lane has its own limit, and takes no capacity from live messages.
         case .fetched(let reply): return lane() == .bulk ? 0 : size(reply.publications)

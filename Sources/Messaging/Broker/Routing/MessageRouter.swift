@@ -104,6 +104,10 @@ final class MessageRouter {
         case .announceCounted(let partition, let token, let room, let body):
             guard let receivers = context.replicas.roomOwner(serving: partition)?.announce(room, body) else { return }
             context.send(.received(partition, token: token, UInt32(clamping: receivers)), to: node)
+        case .offer(let partition, let token, let room, let body):
+            context.replicas.roomOwner(serving: partition)?.offers.take(body, in: room, token: token, from: node)
+        case .inquiry(let partition, let token, let room):
+            context.replicas.roomOwner(serving: partition)?.offers.take(nil, in: room, token: token, from: node)
         case .fetch(let request):
             if let owner = context.replicas.roomOwner(serving: request.partition) {
                 owner.receive(request, from: node)
@@ -145,6 +149,8 @@ final class MessageRouter {
             context.relays[rooms: partition]?.receive(.noted, to: token, from: node)
         case .received(let partition, let token, let count):
             context.relays[rooms: partition]?.receive(.received(Int(count)), to: token, from: node)
+        case .wanted(let partition, let token):
+            context.relays[rooms: partition]?.receive(.wanted, to: token, from: node)
         case .channelReply(let partition, let token, let reply):
             context.relays[rooms: partition]?.receive(.channels(reply), to: token, from: node)
         case .keyResults(let results): context.relays[keys: results.partition]?.receive(results)

@@ -96,6 +96,8 @@ class Owner {
     /// Returns the commands gathered for the next entry, and removes them.
     func takeOpenEntry() -> [UInt8]? { nil }
     var hasOpenEntry: Bool { false }
+    /// True while the owner has accepted messages outside of the log that it has yet to send out.
+    var holdsMessages: Bool { false }
     /// The number of entries in flight, which delay the next one.
     var entriesInFlight: UInt64 { replica.raft.uncommittedEntries() }
     /// True if no entry may be proposed for now.

@@ -50,6 +50,10 @@ final class Relays {
         case .announce(let partition, let room, let body): self[rooms: partition]?.announce(room, body)
         case .announceCounted(let hub, let token, let partition, let room, let body):
             self[rooms: partition]?.announceCounted(room, body, hub: hub, token: token)
+        case .offer(let hub, let token, let partition, let kind, let room, let body):
+            self[rooms: partition]?.offer(RoomRelay.Offer(hub: hub, token: token, kind: kind, room: room, body: body))
+        case .listen(let hub, let partition, let room, let count):
+            self[rooms: partition]?.listen(to: room, hub: hub, count: count)
         case .register(let hub, let partition, let room, let count, let isStored):
             self[rooms: partition]?.register(room, hub: hub, count: count, needsPosition: isStored)
         case .unregister(let hub, let partition, let room, let count):

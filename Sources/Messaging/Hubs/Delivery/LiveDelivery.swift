@@ -87,6 +87,8 @@ final class LiveDelivery {
             registry[room].next = next
             return
         }
+        // Nobody has a position in a plain channel, so its epoch can change unnoticed.
+        if registry[room].positions != .granted, registry[room].next == 1, next == 1 { registry[room].epoch = epoch }
         guard epoch == registry[room].epoch else { return }
         skip(to: next, in: room)
         for slot in registry[room].behind {

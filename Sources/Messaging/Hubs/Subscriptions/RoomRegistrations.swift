@@ -31,6 +31,20 @@ final class RoomRegistrations {
 
     func confirm(_ name: RoomName, head: RoomHead, isLive: Bool, formerEpochs: [HubMessage.FormerEpoch]) {
         guard let room = registry.room(named: name) else { return }
+        let isGranted = registry[room].positions == .requested && head.next != 0
+        if isGranted { registry[room].positions = .granted }
+        confirm(room, head: head, isLive: isLive, formerEpochs: formerEpochs)
+        if isGranted, registry.room(named: name) == room { subscribes.startWaiting(in: room) }
+    }
+
+    /// Ignores an answer from before the hub has left the room and returned with a client that needs a position.
+    func confirmListening(_ name: RoomName, head: RoomHead) {
+        guard let room = registry.room(named: name), registry[room].positions == .unneeded else { return }
+        confirm(room, head: head, isLive: true, formerEpochs: [])
+    }
+
+    private func confirm(_ room: HubRoomID, head: RoomHead, isLive: Bool, formerEpochs: [HubMessage.FormerEpoch]) {
+        let name = registry[room].name
         if registry[room].isLive {
             // If the hub leaves a room and returns at once, it takes the answer to its first registration for that to
             // the second. The relay has started over meanwhile, and does not report what happened in between.
@@ -43,7 +57,7 @@ final class RoomRegistrations {
             return registerAgain(room)
         }
         let hasPositions = registry[room].isStored && registry[room].startedCount > 0
-        if hasPositions, !rejoin(room, at: head) { return restart(registry[room].name, at: head) }
+        if hasPositions, !rejoin(room, at: head) { return restart(name, at: head) }
         registry[room].isLive = isLive
         registry[room].epoch = head.epoch
         registry[room].formerEpochs = formerEpochs

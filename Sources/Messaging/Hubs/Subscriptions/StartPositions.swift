@@ -118,6 +118,9 @@ final class StartPositions {
             // So would a change that a standby has yet to copy.
             if request.options.isFolded, context.writeRefusal != nil, wanted.offset > 0 {
                 start = .newEpoch
+            } else if head == 0, context.writeRefusal != nil, router.mayBePlainChannel(registry[request.room].name) {
+                // A standby cannot tell whether its primary has passed on messages without storing them.
+                start = .newEpoch
             } else if wanted.epoch == 0 || wanted.epoch == epoch || hasMissedNothing && !request.options.isFolded {
                 start = Start(offset: wanted.boundedOffset, wasRecovering: true)
             } else {

@@ -63,6 +63,7 @@ final class SubscribeRequests {
         let request = accept(token, in: known ?? addRoom(name), options)
         registry.subscribe(session.slot, makeSubscription(for: request))
         if known == nil {
+            if options.isCounted, router.mayBePlainChannel(name) { registry[request.room].positions = .unneeded }
             router.register(request.room)
         } else if !options.isCounted {
             counts.markChanged(request.room)
@@ -144,6 +145,10 @@ final class SubscribeRequests {
             return counts.report(room, for: request.token, options: request.options)
         }
         guard !registry.hasPendingBroadcast(in: room) else { return registry.deferToNextTurn(request) }
+        if registry[room].isStored, !request.options.isCounted, registry[room].positions != .granted {
+            if registry[room].positions == .unneeded { router.requestPositions(in: room) }
+            return registry.wait(request)
+        }
         if registry[room].isStored { return starts.find(for: request, row: row) }
         // The room is about to become stored.
         if context.stores(registry[room].name) { return registry.wait(request) }

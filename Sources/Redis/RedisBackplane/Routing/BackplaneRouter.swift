@@ -140,7 +140,7 @@ package final class BackplaneRouter {
         case .fetch(_, let fetch): table.home(of: fetch.room, .stream).core.receive(request)
         case .saveCursors(_, _, let room, _): table.home(of: room, .stream).core.receive(request)
         case .acknowledge(_, let update, _): table.home(of: update.room, .stream).core.receive(request)
-        case .subscriberCount, .patterns, .announceCounted, .channelQuery, .presence, .lifecycle: break
+        case .subscriberCount, .patterns, .announceCounted, .offer, .listen, .channelQuery, .presence, .lifecycle: break
         }
     }
 

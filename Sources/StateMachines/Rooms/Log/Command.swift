@@ -159,6 +159,7 @@ package struct RoomEntryWriter {
         case load = 15
         // Since feature level 7.
         case idempotencyLimit = 16
+        case newEra = 17
     }
 
     package init(timestamp: Timestamp, capacity: Int = 512) {
@@ -250,6 +251,13 @@ package struct RoomEntryWriter {
             writer.writeVarint(UInt64(list.count))
             for room in list { writer.writeBytes(room.bytes) }
         }
+    }
+
+    /// Begins a new era without deleting a room. That changes the epochs of all rooms that do not exist, except those
+    /// that `end` has been told of.
+    package mutating func newEra() {
+        count += 1
+        writer.write(Tag.newEra.rawValue)
     }
 
     /// Copies retained messages from the log below entry `upTo` to this entry, so that the log can be dropped up to

@@ -117,7 +117,7 @@ struct CommandReader {
             case .configure:
                 _ = try reader.read(UInt64.self)
                 _ = try NamespaceTable(from: &reader)
-            case .housekeeping: break
+            case .housekeeping, .newEra: break
             case .expire:
                 for _ in 0..<(try reader.readCount(limit: reader.remaining, "rooms")) { _ = try reader.readVarint() }
             case .recover: _ = try reader.read(UInt64.self)

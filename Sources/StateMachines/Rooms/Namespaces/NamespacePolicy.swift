@@ -22,12 +22,24 @@ package enum RoomPriority: UInt8, Sendable, Comparable, CaseIterable {
     package static func < (a: RoomPriority, b: RoomPriority) -> Bool { a.rawValue < b.rawValue }
 }
 
+/// What becomes of a message that a Redis client publishes.
+package enum RedisPublishing: Sendable {
+    /// The room is best-effort.
+    case announce
+    /// The room's owner decides. It has the message stored if the room exists, or a client has a position in it.
+    /// Otherwise the name is a *plain channel*, and the owner only passes the message on.
+    case offer
+    case store
+}
+
 /// The settings of all rooms whose names begin with `prefix`. The longest matching prefix applies, and the empty prefix
 /// is the default.
 package struct NamespacePolicy: Equatable, Sendable {
     package var prefix: [UInt8]
     package var deliveryClass: DeliveryClass
     package var priority: RoomPriority
+    /// False if names that only Redis clients use are plain channels. See `RedisPublishing`.
+    package var storesRedisPublishes = true
     /// Number of messages kept per room, or 0 for no limit.
     package var retentionCount: UInt64
     /// Bytes of message bodies kept per room, or 0 for no limit.
@@ -57,6 +69,10 @@ package struct NamespacePolicy: Equatable, Sendable {
         self.retentionMilliseconds = retentionMilliseconds
         self.messageTimeToLive = messageTimeToLive
         self.edits = edits
+    }
+
+    package var redisPublishing: RedisPublishing {
+        deliveryClass.isLogged ? (storesRedisPublishes ? .store : .offer) : .announce
     }
 }
 
@@ -114,22 +130,33 @@ package struct NamespaceTable: Equatable, Sendable {
 
     package func messageTimeToLive(in room: RoomName) -> UInt64 { policies[row(of: room)].messageTimeToLive }
 
+    package func redisPublishing(in room: RoomName) -> RedisPublishing { policies[row(of: room)].redisPublishing }
+
     package func priority(of room: RoomName) -> RoomPriority { policies[row(of: room)].priority }
 
     private func row(of room: RoomName) -> Int { index.longestMatch(of: room.bytes) ?? policies.count - 1 }
 
     package var hasEditableRooms: Bool { policies.contains { $0.edits != nil } }
+    package var hasPlainChannels: Bool { policies.contains { !$0.storesRedisPublishes } }
 
     /// Returns the table without what nodes at this feature level cannot read.
     package func limited(to level: UInt16) -> NamespaceTable {
-        guard level < FeatureLevel.edits, hasEditableRooms else { return self }
-        var plain = policies
-        for row in plain.indices { plain[row].edits = nil }
-        return NamespaceTable(plain, limits: limits)
+        let lacksEdits = level < FeatureLevel.edits
+        guard level < FeatureLevel.plainChannels, hasPlainChannels || lacksEdits && hasEditableRooms else {
+            return self
+        }
+        var readable = policies
+        for row in readable.indices {
+            readable[row].storesRedisPublishes = true
+            if lacksEdits { readable[row].edits = nil }
+        }
+        return NamespaceTable(readable, limits: limits)
     }
 
     /// In the byte of the delivery class: `EditRules` follow the other settings.
     private static let editsFlag: UInt8 = 128
+    /// In the same byte: `storesRedisPublishes` is false.
+    private static let plainChannelsFlag: UInt8 = 64
 
     package func encode(into writer: inout ByteWriter) { writer.writeRaw(encoded[...]) }
 
@@ -138,7 +165,10 @@ package struct NamespaceTable: Equatable, Sendable {
         writer.writeVarint(UInt64(policies.count))
         for policy in policies {
             writer.writeBytes(policy.prefix)
-            writer.write(policy.deliveryClass.rawValue | (policy.edits == nil ? 0 : NamespaceTable.editsFlag))
+            var classTag = policy.deliveryClass.rawValue
+            if policy.edits != nil { classTag |= NamespaceTable.editsFlag }
+            if !policy.storesRedisPublishes { classTag |= NamespaceTable.plainChannelsFlag }
+            writer.write(classTag)
             writer.write(policy.priority.rawValue)
             writer.writeVarint(policy.retentionCount)
             writer.writeVarint(policy.retentionBytes)
@@ -173,7 +203,8 @@ package struct NamespaceTable: Equatable, Sendable {
         for _ in 0..<count {
             let prefix = try reader.readBytes(limit: 255, "prefix")
             let classTag = try reader.readByte()
-            guard let deliveryClass = DeliveryClass(rawValue: classTag & ~NamespaceTable.editsFlag) else {
+            let flags = NamespaceTable.editsFlag | NamespaceTable.plainChannelsFlag
+            guard let deliveryClass = DeliveryClass(rawValue: classTag & ~flags) else {
                 throw .unknown(field: "delivery class", value: UInt64(classTag))
             }
             let priorityTag = try reader.readByte()
@@ -191,6 +222,7 @@ package struct NamespaceTable: Equatable, Sendable {
                     messageTimeToLive: try reader.readVarint()
                 )
             )
+            policies[policies.count - 1].storesRedisPublishes = classTag & NamespaceTable.plainChannelsFlag == 0
             guard classTag & NamespaceTable.editsFlag != 0 else { continue }
             let maxBytes = try reader.read(UInt32.self)
             let edits = EditRules(maxBytes: maxBytes, allowsSenders: try reader.readByte() != 0)

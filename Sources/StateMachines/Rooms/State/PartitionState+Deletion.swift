@@ -82,6 +82,13 @@ extension PartitionState {
 
     package func contains(_ room: RoomName) -> Bool { roomIndex[room] != nil }
 
+    /// Whether the room exists, or keeps its epoch because a client was told it.
+    package func hasLastingEpoch(_ room: RoomName) -> Bool { contains(room) || eras.isKept(room) }
+
+    /// An epoch that the room never has. A standby gives it out for a plain channel, because the primary would not know
+    /// of a position in the real one.
+    package func provisionalEpoch(of room: RoomName) -> UInt64 { epoch(of: room, in: .max) }
+
     mutating func applyDeletion(_ reader: inout ByteReader, into effects: inout [Effect]) throws(DecodeError) {
         func names() throws(DecodeError) -> [RoomName] {
             var list: [RoomName] = []

@@ -131,7 +131,7 @@ package struct PartitionState: Sendable {
         case streamed(RoomName, epoch: UInt64, Publication?)
         /// The number of cursors that have moved.
         case cursorsMoved(Int)
-        /// The number of rooms that an `end` command has removed.
+        /// The number of rooms that an `end` command has removed. `newEra` reports 0.
         case roomsDeleted(Int)
         /// Messages were moved. They no longer need the log below this entry.
         case moved(upTo: LogIndex)
@@ -276,6 +276,9 @@ package struct PartitionState: Sendable {
                 adopt(format)
             case .end:
                 try applyDeletion(&reader, into: &effects)
+            case .newEra:
+                eras.advance()
+                effects.append(.roomsDeleted(0))
             case .move:
                 let (end, clock, rooms) = try MovedRoom.readMove(&reader, of: data)
                 let upTo = copy.mode == .following ? copy.map.endOfCommands(below: end) : end

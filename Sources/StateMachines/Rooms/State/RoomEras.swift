@@ -39,6 +39,8 @@ struct RoomEras: Sendable {
         kept.isEmpty ? current : kept[RoomEras.hash(of: room)]?.era ?? current
     }
 
+    func isKept(_ room: RoomName) -> Bool { !kept.isEmpty && kept[RoomEras.hash(of: room)] != nil }
+
     /// Keeps the era of a room that does not exist, because a client was told its epoch.
     mutating func keep(_ room: RoomName) {
         let name = RoomEras.hash(of: room)
@@ -57,7 +59,7 @@ struct RoomEras: Sendable {
         kept.isEmpty ? current : kept.removeValue(forKey: RoomEras.hash(of: room))?.era ?? current
     }
 
-    /// Starts a new era because rooms were deleted.
+    /// Starts a new era, because rooms were deleted or the owner cannot tell who knows the current epochs.
     mutating func advance() {
         current += 1
         forget()
