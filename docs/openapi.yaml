@@ -1,5 +1,5 @@
 openapi: 3.1.0
-info: {title: Vencejo's HTTP API, version: 0.6.0, description: See docs/reference/http-api.md for details. An
+info: {title: Vencejo's HTTP API, version: 0.7.0, description: See docs/reference/http-api.md for details. An
     error may also be returned with status 200.}
 servers:
 - {url: 'http://localhost:8000'}
