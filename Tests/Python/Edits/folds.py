@@ -87,50 +87,6 @@ def earlier(starter):
     assert imitation["change"] == {"kind": "folded", "message": 6, "version": 6}
 
 
-def lower_levels(starter):
-    """Below level 5, `editable` awaits the level and not a majority. At level 5, earlier messages await level 6."""
-
-    def refusal(level):
-        return starter.call_api("message_edit", channel="chat:1", offset=1, data=f"at {level}").get("error")
-
-    def upgrade(level):
-        starter.environment["VENCEJO_CLUSTER_HIGHEST_FEATURE_LEVEL"] = str(level)
-        restart(starter)
-
-    text = re.sub(r"(?m)^(editable|client_edits) = .*", "", starter.base.read_text())
-    starter.base = starter.folder / "plain.toml"
-    starter.base.write_text(text)
-    serve(starter, PLAIN, cluster_highest_feature_level=4)
-    assert "feature level 4." not in starter.run("vencejo", "status", check=False)
-    api(starter, "publish", channel="chat:1", data="a")
-    starter.configure(EDITABLE)
-    for command in ["reload", "--dry-run"], ["reload"], ["status"]:
-        report = starter.run("vencejo", *command, check=False)
-        assert "editing settings of namespaces have no effect at feature level 4" in report, report
-        assert "majority" not in report and "more than half" not in report, report
-    assert "feature level 5" in refusal(4)["message"]
-    upgrade(5)
-    error = refusal(5)
-    assert (error["code"], error["reason"]) == (107, "expired") and "below feature level 6" in error["message"], error
-    upgrade(6)
-    assert refusal(6) is None and folded(starter, "chat:1") == ["at 6"]
-    api(starter, "history_remove", channel="chat:1")
-    assert refusal(6)["message"] == "message expired: it is no longer retained"
-
-
-def dropped(starter):
-    """What feature level 5 has dropped comes back at level 6."""
-    serve(starter, EDITABLE, cluster_highest_feature_level=5)
-    api(starter, "publish", channel="chat:quiet", data="a")
-    api(starter, "message_append", channel="chat:quiet", offset=1, data="b")
-    for number in range(70):
-        api(starter, "publish", channel=f"chat:busy{number % 2}", data="x" * 1_000_000)
-    assert folded(starter, "chat:quiet") == []
-    del starter.environment["VENCEJO_CLUSTER_HIGHEST_FEATURE_LEVEL"]
-    restart(starter)
-    until(lambda: folded(starter, "chat:quiet") == ["ab"], "the dropped message")
-
-
 def filtered(starter):
     """A subscriber gets the changes to its own messages, and gets one whole that begins to match."""
     serve(starter, EDITABLE)
@@ -217,5 +173,5 @@ def costs(starter):
     print(result)
 
 
-TESTS = [costs, dropped, spilled, earlier, lower_levels, filtered, appended_bytes, live_bytes]
+TESTS = [costs, spilled, earlier, filtered, appended_bytes, live_bytes]
 main({test.__name__: (test, Starter) for test in TESTS})

@@ -77,16 +77,6 @@ def one_message(starter):
     assert reasons == ["not_a_message", "unknown_message", "version_conflict", "wrong_epoch"]
 
 
-def level_5(starter):
-    """Edits work as they did, and new tags are refused."""
-    serve(starter, EDITABLE, cluster_highest_feature_level=5)
-    starter.call_api("publish", channel="chat", data="a")
-    assert starter.call_api("message_edit", channel="chat", offset=1, data="b", new_tags={})["error"]["code"] == 108
-    starter.call_api("message_edit", channel="chat", offset=1, data="c")
-    (message,) = starter.call_api("history", channel="chat", offset=1, folded=True)["result"]["publications"]
-    assert message["change"] == {"kind": "folded", "message": 1, "version": 2}
-
-
 def user_search(starter):
     """Erasing a user reads the log about once, and finds what only a backend's edit is left of."""
     chat = EDITABLE + 'publish_roles = ["*"]\nretention = { count = 2 }'
@@ -120,4 +110,4 @@ def user_search(starter):
     assert erase("--dry-run")["messages"] == 0
 
 
-main({test.__name__: (test, Starter) for test in (offsets, one_message, level_5, user_search)})
+main({test.__name__: (test, Starter) for test in (offsets, one_message, user_search)})

@@ -363,24 +363,6 @@ def many_revocations(starter):
         assert round(float(share) * 1_000_000) == 300, share
 
 
-def full_revocations(starter):
-    """Below level 6, the limit is near. There, a new user is refused alone, and the others in its change are not."""
-    serve(starter, auth_token_secret=SECRET, cluster_highest_feature_level=5)
-
-    def revoke(number):
-        url = starter.localize(f"http://localhost:9000/revoke?user={number:0250}")
-        try:
-            return urllib.request.urlopen(urllib.request.Request(url, method="POST"), timeout=30).status == 200
-        except urllib.error.HTTPError as error:
-            assert b"records would take more" in error.read()
-            return False
-
-    with ThreadPoolExecutor(24) as pool:
-        assert not all(list(pool.map(revoke, range(4500))))
-        mixed = [number for known in range(200) for number in (known, 10_000 + known)]
-        assert list(pool.map(revoke, mixed)) == [True, False] * 200
-
-
 def new_rules(starter):
     """A new role limits at once, and a client of /ws is told to come back for a room that has got a hook."""
     serve(starter, namespace("a:", "anonymous_subscribe = true"))
@@ -506,7 +488,7 @@ def level_memory(starter):
 
 TESTS = {mode: partial(under_traffic, mode=mode) for mode in ("standalone", "cluster", "redis")}
 TESTS |= {test.__name__: test for test in (command, hooks, new_rules, consumer, majority, watched, level_memory)}
-TESTS |= {test.__name__: test for test in (hook_key, stream_keys, many_revocations, full_revocations)}
+TESTS |= {test.__name__: test for test in (hook_key, stream_keys, many_revocations)}
 TESTS["stopped_without_redis"] = stopped_without_redis
 TESTS |= {test.__name__: test for test in (first_pusher_webhook, first_connect_hook, class_change, missed_class_change)}
 TESTS |= {f"room_prefix_{mode}": partial(room_prefix, mode=mode) for mode in ("standalone", "cluster")}

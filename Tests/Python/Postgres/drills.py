@@ -274,7 +274,6 @@ def erased_invalid_edit(shop: Shop) -> None:
 
 
 def failed_row_in_a_new_cluster(shop: Shop) -> None:
-    """The row waits while the cluster passes through feature level 5."""
     shop.create_table()
     shop.insert(("publish", {"channel": "desk", "data": 1, "unknown_member": 1}))
     shop.add_outbox()
@@ -489,17 +488,6 @@ def unlogged_partition(shop: Shop) -> None:
     assert "is unlogged" in shop.run("vencejo", "doctor", "--node", "n1", check=False)
 
 
-def low_level(shop: Shop) -> None:
-    """A cluster that is held below the outbox's feature level reads nothing, and shows it as lag."""
-    shop.settings["cluster.highest_feature_level"] = 4
-    shop.create_table()
-    shop.add_outbox()
-    shop.start()
-    until(lambda: metric(shop, "lag_seconds") > 1, "the lag")
-    same(metric(shop, "reading"), 0)
-    assert "is not read below feature level 5" in shop.run("vencejo", "doctor", "--node", "n1", check=False)
-
-
 def redis_mode(region: Region) -> None:
     region.settings = {"cluster.mode": "redis", "redis.url": f"redis://{region.host}:6500"}
     region.tables += f'[[postgres_outbox]]\nurl = "postgresql://vencejo:{PASSWORD}@{region.host}/shop"\n'
@@ -627,7 +615,7 @@ def switch_over(east: Shop) -> None:
 
 if __name__ == "__main__":
     drills = [killed_reader, transactions, centrifugo, bad_rows, pgbouncer, quoted_table, wrong_password, doctor]
-    drills += [low_level, faults, long_outage, reused_ids, standby, switch_over, unreadable_row, locked_row]
+    drills += [faults, long_outage, reused_ids, standby, switch_over, unreadable_row, locked_row]
     drills += [without_trigger, reader_without_outbox, oversized_row, unanswered_statement, unlogged_partition]
     drills += [erased_failed_rows, failed_row_in_a_new_cluster, erased_invalid_edit, migration_on_a_standby]
     drills += [restored_copy, outbox_removed_by_a_reload, *migrations.DRILLS, *triggers.DRILLS]

@@ -32,46 +32,6 @@ def migrated_rows(shop: Shop) -> None:
     same(messages(shop, FAILED), [])
 
 
-def migrated_rows_at_level_5(shop: Shop) -> None:
-    """The receipts of 0.5.0 do not say when a row was created."""
-    shop.settings["cluster.highest_feature_level"] = 5
-    migrated_rows(shop)
-
-
-def migrated_rows_after_an_upgrade(shop: Shop) -> None:
-    """A row waits from level 5 to level 6, and is migrated while no node runs. doctor waits for it to leave."""
-
-    def advice() -> str:
-        return shop.run("vencejo", "doctor", "--node", "n1", check=False)
-
-    shop.settings["cluster.highest_feature_level"] = 5
-    shop.open()
-    shop.sql("ALTER TABLE vencejo_outbox ALTER created_at TYPE timestamp, ALTER payload TYPE json")
-    allow_deletes = shop.refuse_deletes()
-    payload = '{"data": {"z": 1e3, "a": "\\u00e9"},  "channel": "orders"}'
-    shop.sql(f"INSERT INTO vencejo_outbox (method, payload) VALUES ('publish', '{payload}')")
-    shop.await_messages("orders", [{"z": 1000, "a": "é"}])
-    assert "Leave it until" in advice()
-    shop.kill()
-    del shop.settings["cluster.highest_feature_level"]
-    shop.start()
-    until(lambda: shop.level() == 6, "feature level 6")
-    assert "Leave it until" in advice()
-    errors = metric(shop, "errors_total")
-    until(lambda: metric(shop, "errors_total") > errors + 1, "further deletions")
-    shop.kill()
-    shop.sql(MIGRATIONS[1] + ", ALTER payload TYPE jsonb")
-    shop.start()
-    until(lambda: metric(shop, "errors_total") > 1, "further deletions")
-    shop.kill()
-    allow_deletes()
-    shop.start()
-    shop.await_empty()
-    same(messages(shop, "orders"), [{"z": 1000, "a": "é"}])
-    shop.sql(MIGRATIONS[0])
-    assert "Make it a timestamptz" in advice()
-
-
 def reused_id_after_a_migration(shop: Shop) -> None:
     """The new row's time could be that of the old one in another zone. Only its payload tells them apart."""
     row = """(1, 'publish', '{"channel":"orders","data":%d}', 0, '2026-01-01 %s')"""
@@ -439,8 +399,6 @@ def migrations_under_traffic(shop: Shop) -> None:
 
 DRILLS = [
     migrated_rows,
-    migrated_rows_at_level_5,
-    migrated_rows_after_an_upgrade,
     reused_id_after_a_migration,
     restarted_identity_in_a_migration,
     ambiguous_rows,

@@ -217,7 +217,7 @@ def sdk(east):
 
 def earlier_release():
     """The program of the version in EARLIER_RELEASE, and its feature level."""
-    version = os.environ.get("EARLIER_RELEASE", "0.5.0")
+    version = os.environ.get("EARLIER_RELEASE", "0.6.0")
     for program in filter(None, os.environ.get("VENCEJO_PREVIOUS", "").split(":")):
         if subprocess.check_output([program, "--version"], text=True).strip() == version:
             return program, int(version.split(".")[1])

@@ -17,7 +17,7 @@ enum Fixtures {
 
     /// Full backups and increments that earlier releases have written.
     static func backups() throws -> [[UInt8]] {
-        try ["0.3.0", "0.4.0", "0.5.0"].flatMap { try files("Server/ClusterTests/Releases/\($0)-backups") }
+        try ["0.3.0", "0.4.0", "0.5.0", "0.6.0"].flatMap { try files("Server/ClusterTests/Releases/\($0)-backups") }
     }
 
     /// The segments and snapshots in a backup.

@@ -125,6 +125,7 @@ extension RealProcesses {
                 ("0.3.0", "without a cluster id", ["1 rooms with 130 messages", "1 scheduled messages"]),
                 ("0.4.0", "restores every moment", ["5 rooms with 366 messages", "1 table keys, 8 keys"]),
                 ("0.5.0", "restores every moment", ["5 rooms with 366 messages", "1 table keys, 8 keys"]),
+                ("0.6.0", "restores every moment", ["5 rooms with 366 messages", "1 table keys, 8 keys"]),
             ]
         )
         func released(version: String, verdict: String, contents: [String]) async throws {

@@ -110,13 +110,11 @@ extension RealProcesses {
         }
 
         @Test(
-            "dead letters are erased, expired or in a former room too: by the cluster, or at level 5 by --status",
-            .timeLimit(.minutes(5)),
-            arguments: [5, 6]
+            "the cluster erases dead letters, also those that have expired or are in a former room",
+            .timeLimit(.minutes(5))
         )
-        func expiredLetter(level: Int) async throws {
+        func expiredLetter() async throws {
             var options = Self.options
-            options.environment["VENCEJO_CLUSTER_HIGHEST_FEATURE_LEVEL"] = "\(level)"
             options.nodes = 1
             options.sections = """
                 [[namespace]]
@@ -142,12 +140,7 @@ extension RealProcesses {
                     try await Self.call(cluster, "publish", letter, in: former)
                 }
                 try await Self.call(cluster, "message_erase", "\"offset\":2")
-                if level == 5 {
-                    let erased = try await Self.run(cluster, "erase", "--status")
-                    #expect(erased.exit == .code(0) && erased.text.contains("Erased 1 dead letter."), "\(erased)")
-                } else {
-                    #expect(try await eventually(within: 120) { try await Self.isComplete(cluster) })
-                }
+                #expect(try await eventually(within: 120) { try await Self.isComplete(cluster) })
                 #expect(try Self.traces(cluster, 0).isEmpty)
                 let left = try await Self.call(cluster, "history", "\"limit\":10", in: former)
                 #expect(left.contains("first"))

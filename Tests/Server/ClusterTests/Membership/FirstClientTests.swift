@@ -46,7 +46,7 @@ extension RealProcesses {
             var options = options
             options.nodes = 1
             try await ProcessCluster.run(options) { cluster in
-                try cluster.start(0, environment: ["VENCEJO_CLUSTER_HIGHEST_FEATURE_LEVEL": "1"])
+                try cluster.start(0, environment: ["VENCEJO_CLUSTER_HIGHEST_FEATURE_LEVEL": "6"])
                 try await cluster.awaitReady()
                 await cluster.stop(0)
                 try cluster.start(0)
@@ -57,7 +57,7 @@ extension RealProcesses {
         @Test("founders that all crash right after they have met reach the newest level without the third")
         func crashedFounders() async throws {
             try await ProcessCluster.run(options) { cluster in
-                // Without gossip between them, they stay at level 1 for a second.
+                // Without gossip between them, they take a second to form the cluster.
                 for index in 0..<3 {
                     try cluster.start(
                         index,
@@ -69,6 +69,7 @@ extension RealProcesses {
                 for index in 0..<3 { await cluster.kill(index) }
                 for index in 0..<2 { try cluster.start(index) }
                 try await cluster.awaitReady([0, 1])
+                #expect(try await cluster.status(0).isAtNewestLevel)
                 #expect(try await !isStale(cluster))
             }
         }
@@ -79,7 +80,7 @@ extension RealProcesses {
         )
         func pinnedFounder(isPinnedLater: Bool) async throws {
             try await ProcessCluster.run(options) { cluster in
-                let pin = ["VENCEJO_CLUSTER_HIGHEST_FEATURE_LEVEL": "2"]
+                let pin = ["VENCEJO_CLUSTER_HIGHEST_FEATURE_LEVEL": "6"]
                 for index in 0..<3 {
                     try cluster.start(index, environment: index == (isPinnedLater ? 0 : 2) ? pin : [:])
                 }
@@ -92,7 +93,7 @@ extension RealProcesses {
                 for index in 0..<3 { await cluster.kill(index) }
                 for index in 0..<2 { try cluster.start(index) }
                 try await cluster.awaitReady([0, 1])
-                #expect(try await cluster.status(0).featureLevel == 2)
+                #expect(try await cluster.status(0).featureLevel == 6)
             }
         }
 
@@ -100,14 +101,14 @@ extension RealProcesses {
         func singlePin() async throws {
             try await ProcessCluster.run(options) { cluster in
                 for index in 0..<2 { try cluster.start(index) }
-                try cluster.start(2, environment: ["VENCEJO_CLUSTER_HIGHEST_FEATURE_LEVEL": "5"])
+                try cluster.start(2, environment: ["VENCEJO_CLUSTER_HIGHEST_FEATURE_LEVEL": "6"])
                 try await cluster.awaitReady()
-                let warning = "the feature level stays at 5: n3 pins it with cluster.highest_feature_level"
+                let warning = "the feature level stays at 6: n3 pins it with cluster.highest_feature_level"
                 #expect(try await eventually(within: 30) { try await cluster.status(0).warnings.contains(warning) })
                 await cluster.stop(2)
-                #expect(try await cluster.status(0).featureLevel == 5)
+                #expect(try await cluster.status(0).featureLevel == 6)
                 try cluster.start(2)
-                #expect(try await eventually(within: 60) { try await cluster.status(0).featureLevel ?? 0 > 5 })
+                #expect(try await eventually(within: 60) { try await cluster.status(0).featureLevel ?? 0 > 6 })
             }
         }
 
@@ -123,18 +124,23 @@ extension RealProcesses {
             }
         }
 
-        @Test("a founder without gossip keeps the level at 1, and status and reload say what that costs")
+        @Test("a cluster without gossip is founded at the newest level")
         func withoutGossip() async throws {
             try await ProcessCluster.run(options) { cluster in
-                for index in 0..<2 { try cluster.start(index) }
-                try cluster.start(2, environment: ["VENCEJO_GOSSIP_ENABLED": "false"])
-                try await cluster.awaitReady()
-                let warnings = try await cluster.status(0).warnings
-                #expect(warnings.contains("the feature level stays at 1: n3 has not been heard by gossip"))
-                #expect(warnings.contains { $0.hasPrefix("key categories have no effect at feature level 1") })
-                #expect(try await cluster.status(2).warnings.contains { $0.hasSuffix("gossip.enabled = false") })
-                let reload = try await ReloadReport(json: cluster.admin(0).post("/reload", timeout: .seconds(30)))
-                #expect(reload.warnings.contains { $0.hasPrefix("key categories have no effect at feature level 1") })
+                for index in 0..<3 { try cluster.start(index, environment: ["VENCEJO_GOSSIP_ENABLED": "false"]) }
+                #expect(try await !isStale(cluster))
+                #expect(try await cluster.status(0).isAtNewestLevel)
+            }
+        }
+
+        @Test("a pin below level 6 is refused before the node makes its directory")
+        func lowPin() async throws {
+            try await ProcessCluster.run(options) { cluster in
+                let node = try cluster.start(0, environment: ["VENCEJO_CLUSTER_HIGHEST_FEATURE_LEVEL": "5"])
+                #expect(try await eventually(within: 30) { node.exit != nil })
+                #expect(await cluster.kill(0) == .code(78))
+                #expect(cluster.log(0).contains { $0.contains("upgrade to 0.6.0 first") })
+                #expect(!FileManager.default.fileExists(atPath: cluster.nodes[0].data + "/meta"))
             }
         }
     }

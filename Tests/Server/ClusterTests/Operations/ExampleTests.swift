@@ -50,8 +50,8 @@ extension RealProcesses {
         }
 
         @Test func `no retained message is missing from a folded read`() async throws {
-            let quick = ["spilled", "earlier", "lower_levels", "filtered", "appended_bytes", "live_bytes"]
-            try await run("Edits/folds.py", Effort.of(quick, thorough: quick + ["dropped", "costs"]))
+            let quick = ["spilled", "earlier", "filtered", "appended_bytes", "live_bytes"]
+            try await run("Edits/folds.py", Effort.of(quick, thorough: quick + ["costs"]))
         }
 
         @Test("the manual's examples do what their pages say")

@@ -2,6 +2,7 @@ import Admin
 import AdminClient
 import Foundation
 import HistoryChecker
+import Primitives
 import RESP
 import TestKit
 import Testing
@@ -61,6 +62,14 @@ extension RealProcesses {
                 orders: 0x7214_7db7_b6d7_5a15,
                 lobby: 0x7eaa_90f0_72a9_35e1,
                 spaced: 0x46c6_6e1f_cb7e_5691,
+                hasUser: true,
+                hasTable: true
+            ),
+            Release(
+                version: "0.6.0",
+                orders: 0xf622_26e9_9d43_4df3,
+                lobby: 0x7d4a_549e_5986_75cb,
+                spaced: 0xcc25_f2a9_a776_e507,
                 hasUser: true,
                 hasTable: true
             ),
@@ -169,6 +178,20 @@ extension RealProcesses {
             }
         }
 
+        @Test("old data rises to level 6 and is served without gossip, and without one of its nodes", .thorough)
+        func withoutGossip() async throws {
+            let release = Self.releases[1]
+            try await ProcessCluster.run(Self.options) { cluster in
+                try Self.unpack(release.version, for: cluster)
+                for index in 0...1 { try cluster.start(index, environment: ["VENCEJO_GOSSIP_ENABLED": "false"]) }
+                try await cluster.awaitReady([0, 1])
+                #expect(try await cluster.status(0).featureLevel == Int(FeatureLevel.oldestServed))
+                let client = try await cluster.client(0)
+                try await Self.checkRooms(client, release)
+                await client.close()
+            }
+        }
+
         /// Colon-separated paths to the binaries of earlier releases, newest first. They are not in this repository.
         static let previous = (ProcessInfo.processInfo.environment["VENCEJO_PREVIOUS"] ?? "")
             .split(separator: ":").map(String.init)
@@ -196,11 +219,11 @@ extension RealProcesses {
 
         @Test(
             "a rolling upgrade, a rollback and a final upgrade lose, duplicate and reorder nothing",
-            .enabled(if: !previous.isEmpty, "VENCEJO_PREVIOUS names no binary"),
-            .timeLimit(.minutes(10)),
-            arguments: Effort.of(Array(previous.prefix(1)), thorough: previous)
+            .enabled("VENCEJO_PREVIOUS lacks 0.6.0") { try await ContractDeployment.hasReleases(["0.6.0"]) },
+            .timeLimit(.minutes(10))
         )
-        func rollingUpgrade(from previous: String) async throws {
+        func rollingUpgrade() async throws {
+            let previous = try await ContractDeployment.release("0.6.0")
             var options = ProcessCluster.Options()
             options.hasRedisClients = true
             try await ProcessCluster.run(options) { cluster in
@@ -209,15 +232,8 @@ extension RealProcesses {
                 let load = try await Load.start(cluster, ["upgrade:a", "upgrade:b", "kept:c"])
                 var count: Int64 = 0
                 try await Task.sleep(for: .seconds(2))
-                // Each release has added a feature level. The first one reports none.
-                let version = try await Executable.run(previous, ["--version"]).lines
-                let earlier: Int = Self.releases.firstIndex { version == [$0.version] } ?? 0
-                let isSettled = try await eventually(within: 60) {
-                    let reached: Int = try await cluster.status(0).featureLevel ?? 1
-                    return reached > earlier
-                }
-                try #require(isSettled)
-                let level = try await cluster.status(0).featureLevel ?? 1
+                let level = Int(FeatureLevel.oldestServed)
+                try #require(try await eventually(within: 60) { try await cluster.status(0).featureLevel == level })
                 let held = ["VENCEJO_CLUSTER_HIGHEST_FEATURE_LEVEL": "\(level)"]
                 try await Self.roll(cluster, to: nil, environment: held, counting: &count)
                 #expect(try await cluster.status(0).featureLevel == level)

@@ -17,13 +17,13 @@ extension RealProcesses {
 
         @Test("table names are quoted, passwords hidden, rights checked, Redis mode refused and libpq optional")
         func setUp() async throws {
-            try await run("wrong_password", "doctor", "quoted_table", "low_level", "redis_mode", "no_library")
+            try await run("wrong_password", "doctor", "quoted_table", "redis_mode", "no_library")
         }
 
         @Test("a migration repeats no row, a locked or unreadable one holds up no other, and polling works")
         func tables() async throws {
             try await run("migrated_rows", "renamed_columns", "locked_row", "unreadable_row", "without_trigger")
-            try await run("migrated_rows_at_level_5", "migrated_rows_after_an_upgrade", "reused_id_after_a_migration")
+            try await run("reused_id_after_a_migration")
             try await run(
                 "restarted_identity_in_a_migration",
                 "failed_rows_in_a_migration",

@@ -51,13 +51,20 @@ extension RealProcesses {
         func readers() async throws { try await run("readers") }
 
         @Test(
-            "either region can be upgraded first from an earlier release",
+            "either region can be upgraded first from the previous release",
             .thorough,
             .enabled(if: !ReleaseTests.previous.isEmpty, "VENCEJO_PREVIOUS names no binary"),
-            arguments: ["primary_first", "standby_first", "earlier_backups"],
-            ["0.4.0", "0.5.0"]
+            arguments: ["primary_first", "standby_first"]
         )
-        func upgrade(drill: String, from version: String) async throws { try await run(drill, earlier: version) }
+        func upgrade(drill: String) async throws { try await run(drill, earlier: "0.6.0") }
+
+        @Test(
+            "an earlier release's backups of both regions can be restored",
+            .thorough,
+            .enabled(if: !ReleaseTests.previous.isEmpty, "VENCEJO_PREVIOUS names no binary"),
+            arguments: ["0.4.0", "0.5.0", "0.6.0"]
+        )
+        func earlierBackups(version: String) async throws { try await run("earlier_backups", earlier: version) }
 
         @Test("centrifuge-python recovers and publishes in the other region", .thorough)
         func sdk() async throws { try await run("sdk") }

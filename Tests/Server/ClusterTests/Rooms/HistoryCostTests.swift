@@ -19,16 +19,13 @@ extension RealProcesses {
         func crowd() async throws { try await run("crowd") }
 
         @Test(
-            "an earlier release and this one take turns on a directory while the level is pinned",
+            "the previous release and this one take turns on a directory while the level is pinned",
             .thorough,
-            .enabled("VENCEJO_PREVIOUS lacks 0.4.0 or 0.5.0") {
-                try await ContractDeployment.hasReleases(["0.4.0", "0.5.0"])
-            },
-            arguments: [("0.4.0", "4"), ("0.5.0", "5")]
+            .enabled("VENCEJO_PREVIOUS lacks 0.6.0") { try await ContractDeployment.hasReleases(["0.6.0"]) }
         )
-        func rollback(version: String, level: String) async throws {
-            let earlier = try await ContractDeployment.release(version)
-            try await run("rollback", try #require(earlier), level)
+        func rollback() async throws {
+            let earlier = try await ContractDeployment.release("0.6.0")
+            try await run("rollback", try #require(earlier), "6")
         }
     }
 }
