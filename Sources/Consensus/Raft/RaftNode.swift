@@ -123,6 +123,8 @@ package struct RaftNode: Sendable {
 
     /// The term of an entry in `firstIndex - 1 ... lastIndex`, or nil outside of this range.
     package func term(at index: LogIndex) -> Term? { log.term(at: index) }
+    /// See `RaftLog.run(nearestTo:)`.
+    package func run(nearestTo index: LogIndex) -> TermStart? { log.run(nearestTo: index) }
 
     package mutating func uncommittedEntries() -> UInt64 { log.lastIndex - log.commit }
     package mutating func currentVote() -> NodeID? { voter.vote }

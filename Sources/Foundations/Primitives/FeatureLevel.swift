@@ -173,6 +173,8 @@ package enum FeatureLevel {
 
     // MARK: Version 0.7.0
 
+    /// A primary commits the revision of its records before it offers them, and a standby says which it has copied.
+    @inlinable package static var offeredRecords: UInt16 { 7 }
     /// A cluster that was restored as a copy contacts no other system until it is activated.
     @inlinable package static var isolatedCopies: UInt16 { 7 }
     /// Rooms keep idempotency keys for their whole window, and refuse new ones beyond a limit in bytes.

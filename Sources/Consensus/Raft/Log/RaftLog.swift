@@ -23,6 +23,8 @@ package struct RaftLog: Sendable {
     package private(set) var stable: LogIndex
     /// The first index of each run of entries with the same term. Covers `firstIndex - 1 ... lastIndex`.
     package private(set) var termStarts: [TermStart]
+    /// The latest runs that `compact` has removed from `termStarts`. A restart forgets them.
+    private var droppedStarts: [TermStart] = []
     private var memory: Deque<Entry>
     /// Entries up to here need not be in memory.
     private var evictable: LogIndex = 0
@@ -95,6 +97,16 @@ package struct RaftLog: Sendable {
             if termStarts[middle].index <= index { low = middle + 1 } else { high = middle }
         }
         return low == 0 ? nil : termStarts[low - 1].term
+    }
+
+    private static let droppedStartsMax = 64
+
+    /// The run of entries with the same term that includes `index`, even if the entry has been dropped. If that run is
+    /// no longer known, the earliest one that is.
+    func run(nearestTo index: LogIndex) -> TermStart? {
+        // After a restart, storage may report the term 0 for the entry before its first one.
+        let known = (droppedStarts + termStarts).filter { $0.term > 0 }
+        return known.last { $0.index <= index } ?? known.first
     }
 
     /// Whether a candidate's log with this last entry is at least as complete as this log (Raft, 5.4.1).
@@ -325,6 +337,7 @@ package struct RaftLog: Sendable {
         guard index >= firstIndex else { return }
         evict(upTo: index)
         let covering = termStarts.lastIndex { $0.index <= index } ?? 0
+        if covering > 0 { droppedStarts = (droppedStarts + termStarts[..<covering]).suffix(RaftLog.droppedStartsMax) }
         termStarts.removeFirst(covering)
         firstIndex = index + 1
         assertInvariants()
@@ -352,6 +365,7 @@ package struct RaftLog: Sendable {
             && (termStarts.first.map { $0.index <= firstRetained } ?? false)
         firstIndex = isCovered ? firstRetained : descriptor.index + 1
         lastIndex = descriptor.index
+        droppedStarts = []
         self.termStarts = isCovered ? termStarts.filter { $0.index <= descriptor.index } : []
         if self.termStarts.last?.term != descriptor.term {
             self.termStarts.append(TermStart(index: descriptor.index, term: descriptor.term))

@@ -55,7 +55,7 @@ final class RegionAgent {
         if case .hello(let hello) = message.body { peer.hear(hello, in: message) }
         guard let state = context.control.region, peer.admits(message) else { return }
         switch message.body {
-        case .hello(let hello): leader?.offerRecords(to: node, whose: hello.state)
+        case .hello(let hello): leader?.offerRecords(to: node, after: hello)
         case .pageDigests(let revision, let digests): leader?.compare(digests, ofRevision: revision, from: node)
         case .leafDigests(let revision, let digests): leader?.sendPatch(for: digests, ofRevision: revision, to: node)
         case .records(let rows, let patch): leader?.copy(rows, patch, sentIn: message.term)

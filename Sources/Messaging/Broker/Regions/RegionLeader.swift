@@ -7,9 +7,9 @@ import Raft
 /// Each step follows from the two clusters' committed states, so either leader may be replaced at any time.
 final class RegionLeader {
     static let conflict = """
-        the standby has data that the primary lacks, and has stopped copying: to keep that data, run `vencejo promote \
-        --force` on the standby; to discard it, stop the standby, run `vencejo region detach` on the primary, and \
-        start the standby with empty data directories
+        the standby has data that the primary lacks or can no longer verify, and has stopped copying: if the primary \
+        has gone back to older data, keep the standby's with `vencejo promote --force` there; to discard it, stop the \
+        standby, run `vencejo region detach` on the primary, and start the standby with empty data directories
         """
     private static let copiedPrefixes = [RecordPrefix.users, RecordPrefix.revoked]
     private static let patchBytes = 1 << 20
@@ -26,6 +26,10 @@ final class RegionLeader {
     private var nextRecords = Instant.zero
     /// The records whose digests the standby is comparing with its own.
     private var offered: ClusterRecords?
+    /// The records that are offered as soon as their revision is committed to `RegionState.recordsRevision`.
+    private var nextOffer: (records: ClusterRecords, node: NodeID)?
+    /// Once this entry is applied, the standby's newer records cannot have come from a successor of this leader.
+    private var lossConfirmedAt: LogIndex?
     /// The primary's leader that offers records older than those that were copied.
     private var olderRecords: (term: Term, since: Instant)?
     /// The term of the primary's leader whose records were last compared with this cluster's. A primary that has gone
@@ -51,6 +55,9 @@ final class RegionLeader {
         let state = state
         if seen.revision != state.revision { seen = (state.revision, context.now) }
         announce(state)
+        if let (records, node) = nextOffer.take(), state.isSource, state.recordsRevision == records.revision {
+            offer(records, to: node)
+        }
         if let next = nextState(after: state), next != state { propose(.setRegion(next)) }
     }
 
@@ -163,16 +170,36 @@ final class RegionLeader {
     }
 
     /// Sends the records to the standby's control leader if it has others.
-    func offerRecords(to node: NodeID, whose other: RegionState) {
-        let revision = context.control.records.revision
-        guard isIdle, state.isSource, other.role == .standby || other.role == .promoting,
-            !other.hasConflict, other.recordsRevision != revision, context.now >= nextRecords
+    func offerRecords(to node: NodeID, after hello: RegionMessage.Hello) {
+        let (other, records) = (hello.state, context.control.records)
+        guard isIdle, state.isSource, other.role == .standby || other.role == .promoting, !other.hasConflict
         else { return }
+        if let highest = state.recordsRevision, hello.copiedRevision > highest { return reportLostRecords() }
+        guard other.recordsRevision != records.revision, context.now >= nextRecords else { return }
         nextRecords = context.now + context.settings.region.heartbeat * 2
-        let records = context.control.records
+        guard context.control.featureLevel >= FeatureLevel.offeredRecords, state.recordsRevision != records.revision
+        else { return offer(records, to: node) }
+        var next = state
+        next.recordsRevision = records.revision
+        nextOffer = (records, node)
+        propose(.setRegion(next))
+    }
+
+    /// The standby has records that this cluster does not remember offering, so it has gone back in time.
+    private func reportLostRecords() {
+        let index = lossConfirmedAt ?? replica.raft.lastIndex + 1
+        lossConfirmedAt = index
+        if replica.raft.appliedIndex >= index {
+            peer.send(.conflict, from: replica)
+        } else {
+            propose(.setRegion(state))
+        }
+    }
+
+    private func offer(_ records: ClusterRecords, to node: NodeID) {
         guard context.control.featureLevel >= FeatureLevel.manyRevocations else { return send(records, nil, to: node) }
         offered = records
-        peer.send(.pageDigests(revision: revision, records.revocations.pageDigests), from: replica, to: node)
+        peer.send(.pageDigests(revision: records.revision, records.revocations.pageDigests), from: replica, to: node)
     }
 
     func compare(_ pageDigests: [UInt64], ofRevision revision: UInt64, from node: NodeID) {

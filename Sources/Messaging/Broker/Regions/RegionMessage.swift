@@ -25,6 +25,8 @@ package struct RegionMessage: Equatable, Sendable {
         var address: String
         /// The only cluster that the sender accepts, if it has been told or has met one.
         var expectedPeer: ClusterID?
+        /// The revision of the primary's records that a standby has copied. 0 below feature level 7.
+        var copiedRevision: UInt64 = 0
 
         /// The feature level that the cluster could rise to.
         var supportedLevel: UInt64 { max(featureLevel, UInt64(state.supportedLevel)) }
@@ -116,6 +118,7 @@ extension RegionMessage {
             } else {
                 writer.writeVarint(0)
             }
+            if hello.copiedRevision > 0 { writer.writeVarint(hello.copiedRevision) }
         case .records(let rows, let patch):
             writer.writeVarint(2)
             rows.encode(into: &writer)
@@ -193,7 +196,8 @@ extension RegionMessage {
             isDrained: reader.readVarint() != 0,
             address: reader.readString(limit: RegionSettings.addressLimit, "address of a region"),
             expectedPeer: reader.readVarint() == 0
-                ? nil : ClusterID(high: reader.readVarint(), low: reader.readVarint())
+                ? nil : ClusterID(high: reader.readVarint(), low: reader.readVarint()),
+            copiedRevision: reader.isAtEnd ? 0 : reader.readVarint()
         )
     }
 

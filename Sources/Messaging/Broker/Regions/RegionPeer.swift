@@ -160,7 +160,8 @@ final class RegionPeer {
             recordsRevision: context.control.records.revision,
             isDrained: isDrained,
             address: context.settings.region.address,
-            expectedPeer: context.settings.region.expectedPeer ?? state.peer
+            expectedPeer: context.settings.region.expectedPeer ?? state.peer,
+            copiedRevision: state.isSource || level < FeatureLevel.offeredRecords ? 0 : state.recordsRevision ?? 0
         )
     }
 

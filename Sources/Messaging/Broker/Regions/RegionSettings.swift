@@ -5,7 +5,7 @@ package struct RegionSettings: Sendable {
     package static let addressLimit = 1024
     /// A standby names its position by index and term. A primary that starts on older disks would write other entries
     /// under the same names, so the first election after a start skips a random number of terms from this range.
-    static let skippedTerms: Range<Term> = 1000..<66_000
+    package static let skippedTerms: Range<Term> = 1000..<66_000_000
 
     /// Counts only when the cluster is founded, so that no setting can make a cluster give up its data.
     package var startsAsStandby = false

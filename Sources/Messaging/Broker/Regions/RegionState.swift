@@ -27,7 +27,8 @@ package struct RegionState: Equatable, Sendable {
     package var hasConflict = false
     /// The standby's revision when it last asked for a hand-over.
     var peerRevision: UInt64 = 0
-    /// The revision of the primary's records that this cluster has copied in this generation.
+    /// The revision of the primary's records that this cluster has copied in this generation. At the primary, from
+    /// feature level 7, the highest one that it has offered.
     var recordsRevision: UInt64?
     /// Only in a hello: the highest feature level that all members support. It travels in bits of the flags that
     /// version 0.4.0 ignores, and is 0 from that version.

@@ -206,15 +206,46 @@ import Testing
         #expect(pair.west.broker(1).control.records[user] == [1])
     }
 
-    @Test("a switch-over keeps a user that a primary on older disks has written under a revision that was used before")
-    func reusedRevision() throws {
+    @Test(
+        "a standby whose position has left the log tells a rollback from a restart",
+        arguments: [false, true],
+        [1, 2]
+    )
+    func droppedLog(isRollback: Bool, restarts: Int) throws {
+        let pair = try RegionPair(westNodes: 1) {
+            $1.snapshotEntries = 20
+            $1.tailBytesPerPartition = 0
+            $1.region.retainedBytes = 100
+        }
+        let older = pair.east.disk(1)
+        for _ in 0..<3 { pair.east.executeNow("SET key copied") }
+        pair.run(500)
+        pair.cut()
+        for round in 1...restarts {
+            try pair.east.revive(1, isRollback && round == 1 ? older : pair.east.disk(1))
+            pair.run(3000)
+            for _ in 0..<100 {
+                pair.east.executeNow("SET key latest")
+                pair.run(10)
+            }
+        }
+        pair.heal()
+        pair.run(6000)
+        // The second restart makes the primary forget what would prove that the first has lost nothing.
+        let stops = isRollback || restarts == 2
+        #expect(pair.west.broker(1).regionStatus().problem == (stops ? RegionLeader.conflict : nil))
+        #expect(pair.west.executeNow("GET key") == "$6\r\n\(stops ? "copied" : "latest")\r\n")
+    }
+
+    @Test("a standby keeps the users that the primary has lost, whatever revision that has reached", arguments: [1, 3])
+    func lostRecords(laterWrites: Int) throws {
         let pair = try RegionPair(westNodes: 1)
         pair.run(2000)
         let control = pair.east.disk(1).filter { $0.0 == .control }
         let user = RecordPrefix.users + [1]
-        let revision = pair.east.broker(1).control.records.revision
         func write(_ value: UInt8) -> ControlReply? {
-            pair.east.request(1, .write(.init(revision: revision, rows: [.init(name: user, value: [value])])))
+            let revision = pair.east.broker(1).control.records.revision
+            return pair.east.request(1, .write(.init(revision: revision, rows: [.init(name: user, value: [value])])))
         }
         try #require(write(1) == .accepted)
         pair.run(2000)
@@ -223,13 +254,11 @@ import Testing
         // The partitions lose nothing, so they report no conflict.
         try pair.east.revive(1, control + pair.east.disk(1).filter { $0.0 != .control })
         pair.run(3000)
-        try #require(write(2) == .accepted)
+        for _ in 0..<laterWrites { try #require(write(2) == .accepted) }
         pair.heal()
-        pair.run(1000)
-        #expect(pair.west.request(1, .region(.promote)) == .accepted)
         pair.run(7000)
-        #expect(pair.roles == [.standby, .primary])
-        #expect(pair.west.broker(1).control.records[user] == [2])
+        #expect(pair.west.broker(1).regionStatus().problem == RegionLeader.conflict)
+        #expect(pair.west.broker(1).control.records[user] == [1])
     }
 
     @Test(

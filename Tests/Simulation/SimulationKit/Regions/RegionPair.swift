@@ -1,6 +1,7 @@
 import Broker
 import PeerProtocol
 import Primitives
+import Raft
 import Rooms
 
 /// The slow link between two clusters, and an operator who promotes either of them at random times.
@@ -162,9 +163,22 @@ final class RegionPair {
         }
     }
 
-    /// The standby has data that the primary lacks.
+    /// Whether a partition of the primary has restarted after the standby's position, and dropped the log there.
+    private var mayBeUnverifiable: Bool {
+        let references = zip(primary.oracle.references, standby.oracle.references).dropFirst()
+        return references.enumerated().contains { number, pair in
+            let position = pair.1.copy.position
+            let restart = position.term + RegionSettings.skippedTerms.lowerBound
+            let firstIndexes = primary.nodes.compactMap { $0.raft(of: PartitionID(UInt32(number)))?.firstIndex }
+            return pair.0.log.last?.term ?? 0 >= restart && firstIndexes.contains { $0 > position.index }
+        }
+    }
+
+    /// The standby has data that the primary lacks, or cannot verify.
     private func resolveConflict() {
-        guard primary.oracle.mayRewind else { return standby.fail("a conflict, although the primary has lost nothing") }
+        guard primary.oracle.mayRewind || mayBeUnverifiable else {
+            return standby.fail("a conflict, although the primary has lost nothing")
+        }
         simulation.sometimes.note(.conflictReported)
         force(standby)
     }
