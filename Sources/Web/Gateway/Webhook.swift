@@ -89,7 +89,9 @@ package final class Webhook: EventReceiver {
         let late = MonotonicClock.now() + Interval(nanoseconds: settings.timeout.nanoseconds / 10 * 9)
         let permanent = settings.permanentStatuses
         let headers: HTTPHeaders = settings.headers + [("Content-Type", "application/json")] + signed
-        client.send("POST", headers: headers, body: body, timeout: settings.timeout) { result in
+        client.send("POST", headers: headers, body: body, timeout: settings.timeout) { [client] result in
+            // A reload may have replaced this webhook meanwhile.
+            defer { withExtendedLifetime(client) {} }
             switch result {
             case .success(let response):
                 let (status, now) = (Int(response.status), WallClock.now())
