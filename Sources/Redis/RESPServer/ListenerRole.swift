@@ -105,11 +105,19 @@ struct ListenerRole {
     /// that this node owns, or, if clients see it as a replica, those that its master owns.
     var partitions: [Int] {
         guard let topology = redirectingTopology else { return Array(0..<keyPartitions) }
-        return topology.owned(by: topology.master(of: topology.me) ?? topology.me).filter { $0 < keyPartitions }
+        return partitions(shownBy: topology).filter { $0 < keyPartitions }
     }
 
-    /// Whether the keys of this slot are among those of `partitions`.
-    func shows(slot: UInt32) -> Bool { partitions.contains(partition(ofSlot: slot)) }
+    private func partitions(shownBy topology: RESPTopology) -> [Int] {
+        topology.owned(by: topology.master(of: topology.me) ?? topology.me)
+    }
+
+    /// Whether subscribers get the events of the keys in this slot. Cluster clients subscribe at every master, also
+    /// where commands are forwarded instead of redirected.
+    func showsEvents(ofSlot slot: UInt32) -> Bool {
+        guard kind == .cluster, let topology = shard.node.topology else { return true }
+        return partitions(shownBy: topology).contains(partition(ofSlot: slot))
+    }
 
     /// Nil if this node serves all keys.
     private var redirectingTopology: RESPTopology? {

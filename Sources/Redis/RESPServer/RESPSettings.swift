@@ -101,8 +101,6 @@ package struct RESPSettings: Sendable {
     package var slowerThan: Int64 = 10_000
     /// Commands that SLOWLOG keeps (`slowlog-max-len`).
     package var slowlogLength = 128
-    /// On the cluster listener, subscribers only get the events of the keys that this node serves.
-    package var splitsKeyEvents = false
     /// Plain reads use `RESPBroker.readNearby`.
     package var readsNearby = false
     /// The reply sizes at which MEMORY DOCTOR reports a key (`big-key-bytes`, `big-key-elements`).

@@ -57,6 +57,7 @@ package struct ClusterPlan {
         [[namespace]]
         prefix = ""
         class = "guaranteed"
+        store_redis_publishes = false  # a channel that only Redis clients use is plain Pub/Sub
 
         # To grant access by role:
         # [[namespace]]

@@ -209,10 +209,10 @@ def stopped_without_redis(starter):
 def command(starter):
     """A dry run and a file with an error change nothing."""
     origins = '[auth]\norigins = ["https://a.example", "https://b.example"]'
-    public = [namespace(prefix, "anonymous_subscribe = true") for prefix in ("lobby", "news:")]
+    public = [namespace(prefix, "anonymous_subscribe = true") for prefix in ("hall", "news:")]
     serve(starter, origins, *public, app("shop"), auth_token_secret=SECRET, admin_audit_log="audit")
-    reader, other = join(starter, "news:1"), join(starter, "lobby", origin="https://a.example")
-    foreigner = join(starter, "lobby", origin="https://b.example")
+    reader, other = join(starter, "news:1"), join(starter, "hall", origin="https://a.example")
+    foreigner = join(starter, "hall", origin="https://b.example")
     pusher = starter.websocket("/app/shop?protocol=7")
     news = namespace("news:", "anonymous_subscribe = false", "retention = { count = 5 }")
     wanted = ('[auth]\norigins = ["https://a.example"]', public[0], news, "[limits]\nrooms_per_connection = 77")
@@ -231,7 +231,7 @@ def command(starter):
     assert any(frame.get("type") == "left" for frame in frames(reader))
     assert join(starter, "news:1").answer["type"] == "error"
     assert (close_code(foreigner), close_code(pusher)) == (3507, 4001)
-    starter.call_api("publish", channel="lobby", data="untouched")
+    starter.call_api("publish", channel="hall", data="untouched")
     assert any("untouched" in json.dumps(frame) for frame in frames(other))
     until(lambda: "/reload" in (starter.folder / "audit").read_text(), "the audit log")
 

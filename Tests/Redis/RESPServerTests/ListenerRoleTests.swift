@@ -67,16 +67,14 @@ struct ListenerRoleTests {
         await server.stop()
     }
 
-    @Test("With split key events, a master tells only of its own keys", arguments: [false, true])
-    func splitEvents(splits: Bool) async throws {
-        var settings = RESPSettings()
-        settings.splitsKeyEvents = splits
-        let server = try await LocalRESPServer.start(settings: settings, keyPartitions: 3, roles: [.cluster])
+    @Test("A master sends only the events of its own keys, whether or not it redirects", arguments: [false, true])
+    func splitEvents(proxiesKeys: Bool) async throws {
+        let server = try await LocalRESPServer.start(keyPartitions: 3, roles: [.cluster], proxiesKeys: proxiesKeys)
         server.node.setTopology(ListenerRoleTests.topology(owners: [0, 1, 2]))
         let (listener, client) = (try RESPClient(server), try RESPClient(server))
         _ = listener("SUBSCRIBE __keyevent@0__:set")
         for key in ["c", "b"] { _ = client("PUBLISH __keyevent@0__:set \(key)") }
-        #expect(listener.reply() == "[message __keyevent@0__:set \(splits ? "b" : "c")]")
+        #expect(listener.reply() == "[message __keyevent@0__:set b]")
         await server.stop()
     }
 

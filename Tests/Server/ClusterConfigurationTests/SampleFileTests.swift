@@ -115,8 +115,21 @@ enum SampleFile {
         let starter = try ClusterConfiguration.load(text: text, path: "cluster.toml", environment: [:])
         let example = try SampleFile.load()
         #expect(starter.differences(from: example) == ["namespace", "key_category", "role"])
-        let common = starter.namespaces.filter { $0.prefix != "demo:" }
+        let common = starter.namespaces.filter { !["demo:", "lobby"].contains($0.prefix) }
         #expect(common == example.namespaces.filter { ["", "ws_broadcast"].contains($0.prefix) })
+    }
+
+    @Test("only a namespace that is written down stores Redis publishes, and of the starter's, the catch-all does not")
+    func redisPublishes() throws {
+        func stores(_ room: String, _ text: String) throws -> Bool {
+            let configuration = try ClusterConfiguration.load(text: text, path: "cluster.toml", environment: [:])
+            return configuration.namespace(for: Array(room.utf8)).storesRedisPublishes
+        }
+        let starter = try Checkout.text("cluster.toml")
+        let bare = "[[node]]\nid = 'n1'\ndata_dir = 'data'\n[cluster]\nmode = 'standalone'\n"
+        for text in [starter, try SampleFile.text(), bare] { #expect(try !stores("celery-task-meta-1", text)) }
+        #expect(try stores("lobby", starter))
+        #expect(try stores("celery-task-meta-1", bare + "[[namespace]]\nprefix = ''"))
     }
 
     @Test("values that the example states outside nodes, namespaces and heartbeats are defaults, but for one")

@@ -162,8 +162,8 @@ extension RESPEdge {
     /// Adds a message to the list of each of these sessions that belongs to the RESP server.
     private func spread(_ message: PushMessage, to subscribers: [UInt32]) {
         var subscribers = subscribers
-        if settings.splitsKeyEvents, let slot = message.eventKey.map({ HashSlot.slot(of: Array($0)) }) {
-            subscribers.removeAll { session(at: $0)?.listenerRole.shows(slot: slot) == false }
+        if let slot = message.eventKey.map({ HashSlot.slot(of: Array($0)) }) {
+            subscribers.removeAll { session(at: $0)?.listenerRole.showsEvents(ofSlot: slot) == false }
         }
         let served = delivery.spread(to: subscribers) { PushFrame(bytes: message.bytes(as: PushStyle(rawValue: $0))) }
         metrics.deliveries &+= UInt64(served + delivery.congested.count)

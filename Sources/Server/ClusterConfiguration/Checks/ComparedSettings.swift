@@ -10,7 +10,6 @@ extension ClusterConfiguration {
         "limits.rooms_per_connection", "log.sync", "resp.channel_prefix", "resp.max_bulk", "resp.sentinel_master",
         "lifecycle.room", "lifecycle.stream", "lifecycle.vacated_delay",
         "limits.cluster_connections_per_user", "limits.cluster_publishes_per_user", "auth.refresh_url",
-        "resp.split_key_events",
     ]
 
     /// The same for namespaces. The cluster agrees on their remaining settings.

@@ -48,7 +48,6 @@ extension ClusterConfiguration {
         package var sentinelMaster = "mymaster"
         package var replicaPortOffset = 0
         package var clusterRedirects = true
-        package var splitsKeyEvents = false
         package var socketMode = "600"
         package var announce: [AnnouncedAddress] = []
 
@@ -217,14 +216,6 @@ extension ClusterConfiguration.RESP {
             For Sentinel clients that ask for a replica and reject a master, such as ioredis and redis-rb: each node \
             also listens on `resp_port` plus this offset, where it acts as a read-only replica. 0: such clients are \
             sent to `resp_port`, where every node is a master.
-            """
-        ),
-        .boolean(
-            "split_key_events",
-            \.splitsKeyEvents,
-            """
-            On `cluster_port`, a node sends keyspace events only for the keys that it serves, as in Redis Cluster. \
-            `false`: every node sends all events.
             """
         ),
         .text("socket_mode", \.socketMode, limit: 4, "Permissions of each node's `resp_socket`, in octal."),

@@ -146,7 +146,6 @@ final class NodeRESPServer: Sendable {
         settings.idleTimeout = UInt64(resp.timeout.seconds)
         settings.masterName = resp.sentinelMaster
         settings.replicaPortOffset = resp.replicaPortOffset
-        settings.splitsKeyEvents = resp.splitsKeyEvents
         settings.readsNearby = configuration.keys.replicaReadLag > .zero
         settings.syncsOnDemand = configuration.log.sync == .always
         settings.appendfsync = configuration.keys.sync.rawValue == "never" ? "no" : configuration.keys.sync.rawValue

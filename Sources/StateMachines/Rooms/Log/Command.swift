@@ -253,8 +253,8 @@ package struct RoomEntryWriter {
         }
     }
 
-    /// Begins a new era without deleting a room. That changes the epochs of all rooms that do not exist, except those
-    /// that `end` has been told of.
+    /// Begins a new era without deleting a room. That changes the epochs of all plain channels, except those that `end`
+    /// has been told of.
     package mutating func newEra() {
         count += 1
         writer.write(Tag.newEra.rawValue)

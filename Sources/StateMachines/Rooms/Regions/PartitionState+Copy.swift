@@ -55,7 +55,7 @@ extension PartitionState {
         guard copy.renewedSeed == epochSeed, copy.formerSeed != 0 else { return [] }
         // The lineage leaves out an epoch in which nothing was published.
         let ends = lineage(of: room).ends
-        let previous = epoch(of: room, in: eras.era(of: room), seed: copy.formerSeed)
+        let previous = epoch(of: room, in: eras.era(of: room, namespaces), seed: copy.formerSeed)
         return ends + [Position(epoch: previous, offset: ends.last?.offset ?? 0)]
     }
 }

@@ -45,7 +45,8 @@ package enum PartitionFormat {
     /// From this format on, the state has `roomsWithCopies`, the rooms in which an erasure must look for copies. A
     /// partition adopts the format when it first stores a copy of another message, such as a dead letter.
     static let origin: UInt8 = 15
-    /// From this format on, idempotency keys are kept for their whole window, within a limit in bytes.
+    /// From this format on, idempotency keys are kept for their whole window, within a limit in bytes. Also, plain
+    /// channels can have eras of their own (`RoomEras`).
     static let idempotency: UInt8 = 16
     package static let newest = idempotency
 

@@ -9,7 +9,7 @@ extension PartitionState {
     /// The epoch of a room that does not exist is kept for this many eras after a client has learned it.
     package static var erasKept: UInt64 { RoomEras.keptFor }
 
-    /// How many times rooms of this partition have been deleted.
+    /// How many times rooms of this partition have been deleted, or its plain channels have got new epochs.
     package var era: UInt64 { eras.current }
 
     /// Whether something in a room has expired at `time`.
@@ -97,7 +97,7 @@ extension PartitionState {
             }
             return list
         }
-        for name in try names() where roomIndex[name] == nil { eras.keep(name) }
+        for name in try names() where roomIndex[name] == nil { eras.keep(name, namespaces) }
         let named = try names()
         guard !named.isEmpty else { return }
         var deleted = 0

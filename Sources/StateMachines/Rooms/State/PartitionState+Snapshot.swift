@@ -24,7 +24,7 @@ extension PartitionState {
     /// - 13 adds which erasures are finished.
     /// - 14 adds the folded messages that are spilled to the log, and the offsets that have yet to be folded.
     /// - 15 adds the rooms that have copies.
-    /// - 16 adds the limit for idempotency keys.
+    /// - 16 adds the limit for idempotency keys, and the eras of plain channels.
     ///
     /// The schedule and the tables follow at the end once they are used, which requires feature level 3.
     ///
@@ -46,6 +46,7 @@ extension PartitionState {
             writer.writeVarint(UInt64(freeSlots.count))
             for slot in freeSlots { writer.writeVarint(UInt64(slot)) }
             eras.encode(into: &writer)
+            if format >= PartitionFormat.idempotency { writer.writeVarint(eras.channelEras) }
             milestones.encode(into: &writer)
         }
         let kinds = StateKind.allCases
@@ -198,6 +199,7 @@ extension PartitionState {
                 freeSlots.append(Int32(slot))
             }
             eras = try RoomEras(from: &reader)
+            if format >= PartitionFormat.idempotency { try eras.readChannelEras(from: &reader) }
             milestones = try LogMilestones(from: &reader)
         }
         for slot in rooms.indices where !isFree[slot] {

@@ -254,6 +254,7 @@ package struct PartitionState: Sendable {
                 let seed = try reader.read(UInt64.self)
                 if epochSeed == 0 { epochSeed = seed }
                 let table = try NamespaceTable(from: &reader, expecting: expectedNamespaces)
+                eras.noteChange(from: namespaces, to: table)
                 namespaces = table
                 if table.hasEditableRooms { adopt(PartitionFormat.edit) }
                 roomsTouched += rooms.count
@@ -277,7 +278,8 @@ package struct PartitionState: Sendable {
             case .end:
                 try applyDeletion(&reader, into: &effects)
             case .newEra:
-                eras.advance()
+                adopt(PartitionFormat.idempotency)
+                eras.advanceChannels()
                 effects.append(.roomsDeleted(0))
             case .move:
                 let (end, clock, rooms) = try MovedRoom.readMove(&reader, of: data)
@@ -459,7 +461,7 @@ package struct PartitionState: Sendable {
         guard refusalOfRoom(by: author) == nil else { return nil }
         let owned = name.compacted()
         let policy = namespaces?.policy(for: owned) ?? NamespacePolicy()
-        let era = eras.begin(owned)
+        let era = eras.begin(owned, namespaces)
         var room = Room(name: owned, epoch: epoch(of: owned, in: era), policy: policy)
         if author.limits.rooms > 0 { room.creator = author.user }
         countRooms(of: room.creator, by: 1)
@@ -613,7 +615,7 @@ package struct PartitionState: Sendable {
 
     /// The epoch of a room, which is known before its first message. It depends on the partition's seed, the name, and
     /// the era in which the room is created.
-    private func epoch(of room: RoomName) -> UInt64 { epoch(of: room, in: eras.era(of: room)) }
+    private func epoch(of room: RoomName) -> UInt64 { epoch(of: room, in: eras.era(of: room, namespaces)) }
 
     func epoch(of room: RoomName, in era: UInt64, seed: UInt64? = nil) -> UInt64 {
         var mix = SplitMix64.mix(seed ?? epochSeed)

@@ -9,6 +9,9 @@ import Primitives
 /// although a client may already know the previous one. Example: Ann is subscribed to her own room, which never had a
 /// message, while thousands of short-lived rooms come and go. The owner names Ann's room in its commands, and the room
 /// keeps its era.
+///
+/// An owner can also begin an era only for the names that may be plain channels (`RedisPublishing.offer`). Other rooms
+/// then stay in the era of the last deletion, so that a failover does not change their epochs.
 struct RoomEras: Sendable {
     /// A room keeps its era for this many eras after the owner last named it.
     static let keptFor: UInt64 = 256
@@ -23,6 +26,8 @@ struct RoomEras: Sendable {
     }
 
     private(set) var current: UInt64 = 0
+    /// How many of the latest eras apply only to plain channels.
+    private(set) var channelEras: UInt64 = 0
     /// By the hash of the room's name.
     private var kept: [UInt64: Kept] = [:]
     /// In the order in which the rooms were named. Rows without a matching element in `kept` are outdated.
@@ -35,34 +40,61 @@ struct RoomEras: Sendable {
     }
 
     /// The era in which a room that does not exist would be created.
-    func era(of room: RoomName) -> UInt64 {
-        kept.isEmpty ? current : kept[RoomEras.hash(of: room)]?.era ?? current
+    func era(of room: RoomName, _ namespaces: NamespaceTable?) -> UInt64 {
+        (kept.isEmpty ? nil : kept[RoomEras.hash(of: room)]?.era) ?? latest(for: room, namespaces)
+    }
+
+    private func latest(for room: RoomName, _ namespaces: NamespaceTable?) -> UInt64 {
+        channelEras == 0 || namespaces?.redisPublishing(in: room) == .offer ? current : current - channelEras
     }
 
     func isKept(_ room: RoomName) -> Bool { !kept.isEmpty && kept[RoomEras.hash(of: room)] != nil }
 
     /// Keeps the era of a room that does not exist, because a client was told its epoch.
-    mutating func keep(_ room: RoomName) {
+    mutating func keep(_ room: RoomName, _ namespaces: NamespaceTable?) {
         let name = RoomEras.hash(of: room)
         if let known = kept[name] {
             guard known.named != current else { return }
             kept[name]?.named = current
         } else {
-            kept[name] = Kept(era: current, named: current)
+            kept[name] = Kept(era: latest(for: room, namespaces), named: current)
         }
         order.append((name, current))
         forget()
     }
 
     /// Returns the era of a room that is being created. From then on, the room itself stores its epoch.
-    mutating func begin(_ room: RoomName) -> UInt64 {
-        kept.isEmpty ? current : kept.removeValue(forKey: RoomEras.hash(of: room))?.era ?? current
+    mutating func begin(_ room: RoomName, _ namespaces: NamespaceTable?) -> UInt64 {
+        (kept.isEmpty ? nil : kept.removeValue(forKey: RoomEras.hash(of: room))?.era) ?? latest(for: room, namespaces)
     }
 
-    /// Starts a new era, because rooms were deleted or the owner cannot tell who knows the current epochs.
+    /// Starts a new era because rooms were deleted.
     mutating func advance() {
         current += 1
+        channelEras = 0
         forget()
+    }
+
+    /// Starts a new era for plain channels only.
+    mutating func advanceChannels() {
+        current += 1
+        channelEras += 1
+        forget()
+    }
+
+    /// If a name stops being a plain channel, all rooms move on to the current era. The name must not return to an
+    /// earlier epoch, in which it has had messages that were not stored.
+    mutating func noteChange(from old: NamespaceTable?, to new: NamespaceTable) {
+        guard channelEras > 0, let old else { return }
+        for policy in old.policies + new.policies {
+            let name = RoomName(policy.prefix)
+            if old.redisPublishing(in: name) == .offer, new.redisPublishing(in: name) != .offer { channelEras = 0 }
+        }
+    }
+
+    mutating func readChannelEras(from reader: inout ByteReader) throws(DecodeError) {
+        channelEras = try reader.readVarint()
+        guard channelEras <= current else { throw .malformed("eras of plain channels") }
     }
 
     private mutating func forget() {
