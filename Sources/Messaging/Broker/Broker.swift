@@ -78,7 +78,7 @@ package final class Broker {
     ) throws(DecodeError) {
         var settings = settings
         settings.isEstablished =
-            settings.agreedFeatureLevel > FeatureLevel.initial
+            settings.lastAgreed != nil
             || restored.contains { $0 == .control && ($1.snapshot != nil || $1.hardState.commit > 0) }
         self.settings = settings
         context = ShardContext(settings: settings, now: now, wall: wall)
@@ -605,7 +605,7 @@ extension Broker: RESPBroker {
     }
 
     package func forwardsFromKeys(to room: RoomName) -> Bool {
-        featureLevel >= FeatureLevel.keyEffects && hub.stores(room) && !hub.keyedRooms.contains(room)
+        hub.stores(room) && !hub.keyedRooms.contains(room)
     }
 
     package func openSession() -> SessionID? {

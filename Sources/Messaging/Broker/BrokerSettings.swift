@@ -129,8 +129,6 @@ package struct BrokerSettings: Sendable {
     package var settleIn = Interval.seconds(3)
     /// Whether gossip reports the feature levels of the other members (`Broker.onNodesSeen`).
     package var gossips = false
-    /// The levels that the other founders said they support, if this node is a founder of a new cluster.
-    package var founderLevels: [NodeID: UInt16] = [:]
     /// How often loads are measured and reported.
     package var loadInterval = Interval.seconds(1)
     package var loadRule = LoadRule()
@@ -229,12 +227,14 @@ package struct BrokerSettings: Sendable {
     package var publishesByItself = true
     /// The highest feature level that this version supports.
     package var featureLevel = FeatureLevel.newest
-    /// The feature level that the cluster had agreed on when this node last ran.
-    package var agreedFeatureLevel: UInt16 = FeatureLevel.initial
+    /// The feature level that the cluster had agreed on when this node last ran, or at which it is founded.
+    package var agreedFeatureLevel = FeatureLevel.oldestServed
     /// The node has the state of its cluster on its disk. The broker sets it from what was restored.
     var isEstablished = false
     /// Whether the node may admit clients from the start. A standby has to read in its log whether it has been paired.
-    var knowsCluster: Bool { isEstablished && !region.startsAsStandby }
+    var knowsCluster: Bool {
+        isEstablished && !region.startsAsStandby && agreedFeatureLevel >= FeatureLevel.oldestServed
+    }
     /// How long a node that was away waits for the cluster's records before it goes on without them.
     package var catchUpTimeout: Interval { degradedAfter * 2 }
     package var seed: UInt64

@@ -94,13 +94,12 @@ final class ShardContext {
         hub.knowsCluster = knowsCluster
         isForming = settings.lastAgreed == nil
         awaitsLevel = settings.isEstablished && settings.agreedFeatureLevel < settings.wantedFeatureLevel
-        hub.follow(featureLevel: settings.agreedFeatureLevel)
+        hub.follow(featureLevel: max(settings.agreedFeatureLevel, FeatureLevel.oldestServed))
         random = Xoshiro256(seed: settings.seed)
         run = settings.run ?? RunID(SplitMix64.mix(settings.seed))
         deliveries = ShardCount(partOf: settings.nodeDeliveries)
         busyNames = BusyNames(seed: ~settings.seed)
-        // Older members do not understand such votes.
-        doubt = settings.agreedFeatureLevel >= FeatureLevel.doubtfulVotes ? settings.doubt : .none
+        doubt = settings.doubt
         peers = PeerList(settings.nodes.map(\.id).filter { $0 != settings.node })
         transferLimit = TransferRateLimit(bytesPerSecond: settings.transferRate)
     }
@@ -128,10 +127,7 @@ final class ShardContext {
         guard node != settings.node else { return router.receive(message, from: node) }
         guard let link = links[node] else { return output.peers.append(Envelope(node, message)) }
         let bytes = message.payloadBytes
-        let verdict = settings.link.judge(message, bytes: bytes, behind: link.value, featureLevel: control.featureLevel)
-        {
-            hub.shedder.priority(of: $0)
-        }
+        let verdict = settings.link.judge(message, bytes: bytes, behind: link.value) { hub.shedder.priority(of: $0) }
         switch verdict {
         case .send:
             let counted = bytes < settings.link.smallPayload ? 0 : bytes
@@ -227,7 +223,7 @@ final class ShardContext {
 
     func tickRoomInvalidator() {
         guard shared.keyCategories.graph.hasRooms, settings.keyPartitions > 0, settings.publishesByItself,
-            featureLevel >= FeatureLevel.cacheInvalidation, acceptsWrites
+            acceptsWrites
         else { return roomInvalidator = nil }
         if roomInvalidator == nil { roomInvalidator = RoomInvalidator(self) }
         roomInvalidator?.tick()
@@ -289,9 +285,13 @@ final class ShardContext {
         tickRoomInvalidator()
     }
 
-    /// The feature level that the cluster has agreed on. It never falls, so the last known one counts until the control
-    /// group's log has been read again. Otherwise a node that has just started would refuse scripts for a moment.
-    var featureLevel: UInt16 { max(control.featureLevel, settings.agreedFeatureLevel) }
+    /// The feature level whose messages and formats this node uses. The cluster's level never falls, so the last known
+    /// one counts until the control group's log has been read again.
+    var featureLevel: UInt16 { max(control.featureLevel, settings.agreedFeatureLevel, FeatureLevel.oldestServed) }
+
+    /// True until a cluster with the data of an early release has recorded `FeatureLevel.oldestServed`. The node admits
+    /// no client and serves no partition meanwhile, so that its directory gets no format beyond the recorded level.
+    var hasOldLevel: Bool { max(control.featureLevel, settings.agreedFeatureLevel) < FeatureLevel.oldestServed }
 
     /// True if this node is the only member, as far as it knows.
     var isAlone: Bool { settings.lastAgreed == nil && control.members.allSatisfy { $0.id == settings.node } }
@@ -355,9 +355,6 @@ final class ShardContext {
 
     private func hasDiskSpace(_ node: NodeID) -> Bool {
         guard node != settings.node else { return disk != .full }
-        // Before feature level 2, a node with a full disk only reports that it takes no leadership.
-        return peers.contains {
-            $0.id == node && $0.hasDiskSpace && ($0.mayLead || control.featureLevel >= FeatureLevel.pulses)
-        }
+        return peers.contains { $0.id == node && $0.hasDiskSpace }
     }
 }

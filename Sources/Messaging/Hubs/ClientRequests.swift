@@ -64,9 +64,9 @@ package enum RequestError: Error, Equatable, Sendable {
     case refused(PublishOutcome)
     /// The request asks for the history of a room that keeps none. Or an offered message has yet to be stored.
     case notStored
-    /// Room operations and tables need a cluster at feature level 3 whose rooms are not in Redis. Nothing was done.
+    /// Room operations and tables need rooms that are not in Redis. Nothing was done.
     case operationsUnsupported
-    /// Changes, folded reads and erasure need feature level 5, and rooms that are not in Redis. Nothing was done.
+    /// Changes, folded reads and erasure need rooms that are not in Redis. Nothing was done.
     case editsUnsupported
     /// The publish names a producer, but its room is in Redis. Nothing was done.
     case producersUnsupported

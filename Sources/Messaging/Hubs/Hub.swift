@@ -26,13 +26,8 @@ package final class Hub {
     /// After this time, the node may have missed changes of users and revocations. Edges then leave their clients'
     /// input unread until it has caught up, which moves the time.
     package var defersInputAfter = Instant.distantFuture
-    /// Whether the rooms' owners support `RoomOperation`s and tables.
-    package var supportsOperations = false
-    package var supportsEpochConditions = false
-    package var supportsStreams = false
-    package var supportsStreamParameters = false
+    /// See `ShardContext.featureLevel`. Redis mode has no levels.
     package private(set) var featureLevel = FeatureLevel.initial
-    package private(set) var supportsOutboxCreations = false
     /// Set while the cluster is not the primary. The hub refuses best-effort publishes and named consumers with it;
     /// the relays refuse all other writes.
     package var writeRefusal: RequestError? {
@@ -146,29 +141,10 @@ package final class Hub {
 
     package var settings: HubSettings { context.settings }
 
-    /// Whether the rooms' owners support `Author`s and `CursorDetails`.
-    package var tracksAuthorsAndAttempts: Bool {
-        get { context.tracksAuthorsAndAttempts }
-        set { context.tracksAuthorsAndAttempts = newValue }
-    }
-
-    /// Whether the rooms' owners support changes to messages, folded reads and erasure.
-    package var supportsEdits: Bool {
-        get { context.supportsEdits }
-        set { context.supportsEdits = newValue }
-    }
-
-    /// Uses what the rooms' owners support at this feature level.
+    /// Called by a node that has a cluster, as opposed to one in Redis mode.
     package func follow(featureLevel level: UInt16) {
         featureLevel = level
-        supportsOperations = level >= FeatureLevel.roomOperations
-        supportsEpochConditions = level >= FeatureLevel.epochConditions
-        supportsStreams = level >= FeatureLevel.durableStreams
-        supportsStreamParameters = level >= FeatureLevel.streamParameters
-        supportsEdits = level >= FeatureLevel.edits
-        supportsOutboxCreations = level >= FeatureLevel.outboxCreations
-        context.supportsPlainChannels = level >= FeatureLevel.plainChannels
-        tracksAuthorsAndAttempts = level >= FeatureLevel.messageIdentity
+        context.hasCluster = true
     }
 
     package var keyedRooms: KeyedRooms {
@@ -400,7 +376,7 @@ package final class Hub {
     package func saveCursors(of session: SessionID) -> Bool { acknowledgements.saveCursors(of: session) }
 
     /// Stores the session's cursor immediately, with these failed attempts unless it already has later ones. Returns
-    /// false if the session has no cursor in the room, or without `tracksAuthorsAndAttempts`.
+    /// false if the session has no cursor in the room.
     package func storeCursor(_ session: SessionID, _ room: HubRoomID, failures: FailedAttempts) -> Bool {
         acknowledgements.record(failures, of: session, in: room)
     }
@@ -454,7 +430,7 @@ package final class Hub {
             producer: producer,
             idempotencyKey: idempotencyKey,
             body: policy.addingTimeToLive(to: body),
-            author: context.supported(author)
+            author: author
         )
         send(command.encoded(), to: room, token)
     }
@@ -535,25 +511,24 @@ package final class Hub {
 
     // MARK: Room operations
 
-    package var acceptsOperations: Bool { supportsOperations && router.route == .cluster }
-    package var acceptsOrigins: Bool { featureLevel >= FeatureLevel.messageOrigins && acceptsOperations }
+    /// False in Redis mode and during a takeover from Redis, which have no operations, tables, edits or outboxes.
+    package var acceptsOperations: Bool { router.isInCluster }
 
     /// Answered by `.published`.
     package func perform(_ token: RequestToken, _ operation: RoomOperation) {
         func refuse(_ error: RequestError) { context.emit(.published(token, .failure(error))) }
-        if case .erase = operation, !acceptsOperations || !supportsEdits { return refuse(.editsUnsupported) }
+        if case .erase = operation, !acceptsOperations { return refuse(.editsUnsupported) }
         guard acceptsOperations else { return refuse(.operationsUnsupported) }
         var operation = operation
         switch operation {
         // The room may have been stored when the message was scheduled.
         case .cancel: break
-        case .advanceErasures:
-            guard featureLevel >= FeatureLevel.finishedErasures else { return refuse(.operationsUnsupported) }
+        case .advanceErasures: break
         case .erase(let room, let scope, let epoch):
             // Live subscribers of an editable room expect to be told. Those of other rooms expect no changes.
             guard case .messages(let offsets) = scope, policy(for: room).edits != nil else { break }
             var terms = ChangeTerms(epoch: epoch)
-            if featureLevel >= FeatureLevel.moderation { terms.version = ChangeTerms.versionOfErasure }
+            terms.version = ChangeTerms.versionOfErasure
             for offset in offsets {
                 var body = MessageBody(removingMessage: offset)
                 body.change?.editor = .backend
@@ -564,17 +539,11 @@ package final class Hub {
             observer?.willPublish(message.body[...], to: room, token, isAnswered: true)
             guard stores(room) else { return refuse(.notStored) }
             message.body = Array(policy(for: room).addingTimeToLive(to: message.body[...]))
-            message.author = context.supported(message.author)
             operation = .schedule(room, message, delay: delay)
         case .stream(let room, var command):
-            guard featureLevel >= FeatureLevel.streamKeys || command.keys.isEmpty else {
-                return refuse(.operationsUnsupported)
-            }
             for body in command.messages { observer?.willPublish(body, to: room, token, isAnswered: true) }
-            guard supportsStreams else { return refuse(.operationsUnsupported) }
             guard stores(room) else { return refuse(.notStored) }
             let policy = policy(for: room)
-            if !supportsStreamParameters { command.options = command.options.withoutParameters }
             command.messages = command.messages.map { policy.addingTimeToLive(to: $0) }
             operation = .stream(room, command)
         }
@@ -588,9 +557,6 @@ package final class Hub {
     }
 
     // MARK: PostgreSQL outboxes
-
-    /// They have the same feature level as edits.
-    package var acceptsOutboxes: Bool { supportsEdits && acceptsOperations }
 
     /// Sends a stamp that is not a step. Answered by `.published`.
     package func send(_ stamp: OutboxStamp, to partition: PartitionID, _ token: RequestToken) {
@@ -614,13 +580,6 @@ package final class Hub {
             return context.emit(.published(token, .failure(error)))
         }
         if let error = tableRefusal(command.room) { return context.emit(.published(token, .failure(error))) }
-        guard supportsEpochConditions || command.terms?.dependsOnEpoch != true else {
-            return context.emit(.published(token, .failure(.operationsUnsupported)))
-        }
-        guard var command = featureLevel >= FeatureLevel.moderation ? command : command.withoutEditor else {
-            return context.emit(.published(token, .failure(.refused(.changeRefused(.tagsUnsupported)))))
-        }
-        command.author = context.supported(command.author)
         send(command.encoded(), to: command.room, token)
     }
 

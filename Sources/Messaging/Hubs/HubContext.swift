@@ -8,10 +8,8 @@ final class HubContext {
     private(set) var wall: Timestamp = 0
     /// See `Hub.directives`.
     var directives: [EdgeDirective] = []
-    /// See `Hub.tracksAuthorsAndAttempts`.
-    var tracksAuthorsAndAttempts = false
-    /// See `Hub.supportsEdits`.
-    var supportsEdits = false
+    /// False in Redis mode.
+    var hasCluster = false
     var supportsPlainChannels = false
     /// See `Hub.writeRefusal`.
     var writeRefusal: RequestError?
@@ -42,9 +40,6 @@ final class HubContext {
         if !stillStored.isEmpty, stillStored.contains(room) { policy.deliveryClass = .guaranteed }
         return policy
     }
-
-    /// Returns the author, or `.unknown` if the rooms' owners cannot store authors yet.
-    func supported(_ author: Author) -> Author { tracksAuthorsAndAttempts ? author : .unknown }
 
     /// Returns a number for matching a reply to its request. It is never 0, and it is unique across all parts of the
     /// hub, so at most one of them recognizes the reply.

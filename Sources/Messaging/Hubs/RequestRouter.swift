@@ -83,13 +83,14 @@ final class RequestRouter {
 
     /// Returns why the room's messages can be neither changed nor read folded.
     func editRefusal(in room: RoomName) -> RequestError? {
-        guard context.supportsEdits, route == .cluster else { return .editsUnsupported }
+        guard isInCluster else { return .editsUnsupported }
         return context.policy(for: room).edits == nil ? .refused(.changeRefused(.notEditable)) : nil
     }
 
     // MARK: Takeover
 
     var route: RoomRoute { takeover?.route ?? .cluster }
+    var isInCluster: Bool { context.hasCluster && route == .cluster }
 
     /// Moves all registrations to the new route, and sends the requests that were waiting for it.
     func switchRoute(to route: RoomRoute) {

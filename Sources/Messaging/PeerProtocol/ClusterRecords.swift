@@ -73,12 +73,10 @@ package struct ClusterRecords: Equatable, Sendable {
     }
 
     /// The share of `bytesMax` that is used.
-    package func usage(at level: UInt16) -> Double {
-        Double(level < FeatureLevel.manyRevocations ? totalBytes : byteCount) / Double(ClusterRecords.bytesMax)
-    }
+    package var usage: Double { Double(byteCount) / Double(ClusterRecords.bytesMax) }
 
     /// Returns false if the change is based on another revision, or would exceed `bytesMax`.
-    package func accepts(_ change: Change, at level: UInt16) -> Bool {
+    package func accepts(_ change: Change, at level: UInt16 = FeatureLevel.newest) -> Bool {
         guard change.revision == revision else { return false }
         let countsAll = level < FeatureLevel.manyRevocations
         var total = countsAll ? totalBytes : byteCount
@@ -92,12 +90,10 @@ package struct ClusterRecords: Equatable, Sendable {
     }
 
     /// Which limit a change of the current revision exceeds. A standby's copy may pass that of revocations on its way.
-    package func refusal(of change: Change, at level: UInt16) -> String? {
-        guard accepts(change, at: level) else {
+    package func refusal(of change: Change) -> String? {
+        guard accepts(change) else {
             return "the cluster's records would take more than \(ClusterRecords.bytesMax) bytes: "
-                + (level < FeatureLevel.manyRevocations
-                    ? "remove Redis users or ACL rules, or reach feature level 6, where revocations do not count"
-                    : "remove Redis users or ACL rules")
+                + "remove Redis users or ACL rules"
         }
         guard revocations.usage >= 1 else { return nil }
         let isGrowing = change.rows.contains {

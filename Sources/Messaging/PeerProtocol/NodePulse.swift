@@ -14,11 +14,11 @@ package struct NodePulse: Equatable, Sendable {
     package var held: Interval
     /// Whether the sender's disk has space for guaranteed messages.
     package var hasDiskSpace: Bool
-    /// Whether the sender's memory is almost full. False below feature level 3.
+    /// Whether the sender's memory is almost full.
     package var isShortOfMemory: Bool
-    /// Whether the sender's links to most other nodes are lossy. False below feature level 5.
+    /// Whether the sender's links to most other nodes are lossy.
     package var hasLossyLinks: Bool
-    /// Whether the sender has been away, and waits for the cluster's newest records. False below feature level 6.
+    /// Whether the sender has been away, and waits for the cluster's newest records.
     package var isCatchingUp: Bool
 
     package init(

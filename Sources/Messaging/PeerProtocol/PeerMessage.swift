@@ -33,16 +33,15 @@ package enum PeerMessage: Equatable, Sendable {
     /// The partitions that the sender owns, and the terms of these ownerships.
     case owners([Ownership])
     /// The number of missing replicas in the groups that the sender leads. A new link gets all of these groups, and
-    /// later only those whose number changes. Only sent if the cluster's feature level is 3 or higher.
+    /// later only those whose number changes.
     case copies([MissingReplicas])
-    /// Whether the sender's replica lags in applying its committed entries. Since feature level 4.
+    /// Whether the sender's replica lags in applying its committed entries.
     case replaying(GroupID, isOn: Bool)
     /// From a leader: all replicas have the whole log, and there will be no heartbeats until the group wakes.
     case quiesce(GroupID, term: Term, lastIndex: LogIndex)
     /// From any replica: ends the group's quiescence.
     case wake(GroupID)
     /// From the leader of an idle group: asks for a digest of the replica at this index, with the log from `from` on.
-    /// Only sent if the cluster's feature level is 3 or higher, like the two messages that follow.
     case digestRequest(GroupID, at: LogIndex, from: LogIndex)
     /// The reply to a leader's `digestRequest` or barrier entry. Its index is 0 if the replica is not at the requested
     /// index.
@@ -53,13 +52,11 @@ package enum PeerMessage: Equatable, Sendable {
     case keepalive
     /// Whether the sender accepts leaderships. It does not while it drains. The default is true.
     case standing(mayLead: Bool)
-    /// Only sent if the cluster's feature level is 2 or higher.
     indirect case pulse(NodePulse)
     /// The load of each partition that the sender owns, for the leader of the control group. Sent every second.
     case loads([PartitionLoad])
 
-    /// The shared settings in the sender's configuration file, for the leader of the control group. Since feature level
-    /// 3.
+    /// The shared settings in the sender's configuration file, for the leader of the control group.
     indirect case settings(SharedSettings)
 
     /// Part of a snapshot transfer from the leader to a follower.
@@ -78,15 +75,14 @@ package enum PeerMessage: Equatable, Sendable {
     indirect case controlRequest(token: UInt64, ControlRequest)
     indirect case controlReply(token: UInt64, ControlReply)
 
-    /// An operator's request that another node's admin port has received. The receiver answers with `adminReply`. Since
-    /// feature level 2, and only sent to nodes that are known to support it.
+    /// An operator's request that another node's admin port has received. The receiver answers with `adminReply`.
     indirect case adminRequest(token: UInt64, AdminRequest)
     indirect case adminReply(token: UInt64, AdminReply)
-    /// Since feature level 4, and only from nodes that have cluster-wide quotas.
+    /// Only from nodes that have cluster-wide quotas.
     indirect case quotaUsage(QuotaUsage)
-    /// A client's commands for its HTTP stream at the receiver, or the receipt for them. Since feature level 4.
+    /// A client's commands for its HTTP stream at the receiver, or the receipt for them.
     case emulation([UInt8])
-    /// The sender has standing queues, and asks all nodes to admit less. Since feature level 4.
+    /// The sender has standing queues, and asks all nodes to admit less.
     case overloaded(isSevere: Bool)
 
     /// The owner's results for batches of a key partition, which are sent as `publish`.
@@ -94,23 +90,23 @@ package enum PeerMessage: Equatable, Sendable {
     case keyRead(KeyRead)
     case keyReadReply(KeyReadReply)
     case keyServed(KeyServed)
-    /// Whether clients of the sender cache keys of the partition, for the owner. Both messages about this are only sent
-    /// if the cluster's feature level is 2 or higher.
+    /// Whether clients of the sender cache keys of the partition, for the owner.
     case trackKeys(PartitionID, isOn: Bool)
     /// Changed keys, from the owner to the nodes whose clients cache keys.
     case keysChanged(KeysChanged)
-    /// Between a partition's owner and a relay. Since feature level 6.
+    /// Between a partition's owner and a relay.
     case signal(PartitionID, RelaySignal)
-    /// Asks for the revision of the cluster's records that the receiver has applied. Since feature level 6.
+    /// Asks for the revision of the cluster's records that the receiver has applied.
     case recordsQuery(token: UInt64)
     case recordsReply(token: UInt64, revision: UInt64)
 
     /// The number of subscribers that the sender has in rooms of the partition, for the owner. Answered by `noted`,
     /// unless the token is 0.
     case subscribers(PartitionID, token: UInt64, [SubscriberCount])
-    /// All patterns that clients of the sender are subscribed to, for every owner. Answered by `noted`.
+    /// All patterns that clients of the sender are subscribed to, for every owner. Answered by `noted`. Only version
+    /// 0.6.0 sends it, until it has read the control log.
     case patterns(PartitionID, token: UInt64, [PatternCount])
-    /// The same, but only what has changed. Since feature level 3.
+    /// The same, or only what has changed.
     case patternChanges(PartitionID, token: UInt64, PatternChanges)
     case noted(PartitionID, token: UInt64)
     /// A best-effort publish whose sender wants to know the number of receivers. Answered by `received`.
@@ -126,7 +122,7 @@ package enum PeerMessage: Equatable, Sendable {
     indirect case channelQuery(PartitionID, token: UInt64, ChannelQuery)
     indirect case channelReply(PartitionID, token: UInt64, ChannelReply)
 
-    /// About the members of the partition's rooms, between its owner and a relay. Since feature level 3.
+    /// About the members of the partition's rooms, between its owner and a relay.
     indirect case presence(PartitionID, PresenceMessage)
 
     /// An owned partition, and the term in which the sender became its owner.
@@ -241,9 +237,9 @@ package struct FetchRequest: Equatable, Sendable {
     package var limit: UInt32
     /// A consumer whose cursor is requested, too, or empty.
     package var consumer: [UInt8]
-    /// The user who would create the cursor. Since feature level 4.
+    /// The user who would create the cursor.
     package var author = Author.unknown
-    /// Nil unless messages are read folded. Since feature level 5.
+    /// Nil unless messages are read folded.
     package var foldOrder: FoldOrder?
     /// With `register`: the number of subscribers that the sender has in the room.
     package var subscribers: UInt32

@@ -70,11 +70,5 @@ struct LookAhead {
         if isSkippingHeldRows { state = .scheduled(due: now + LookAhead.pause) }
     }
 
-    /// Ends the pass, if there is one. The next may begin at once. Call it instead of `endPass` when the reader has to
-    /// send the table's rows again from the start, as it does when the cluster reaches feature level 6.
-    mutating func cancelPass() {
-        if let pass { state = .scheduled(due: pass.due) }
-    }
-
     private var pass: Pass? { if case .passing(let pass) = state { pass } else { nil } }
 }

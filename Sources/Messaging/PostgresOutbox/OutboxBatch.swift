@@ -21,7 +21,7 @@ final class OutboxBatch {
     final class Progress {
         fileprivate enum Step: Equatable {
             case open
-            case decided(hasReceipt: Bool)
+            case decided
         }
 
         /// See `OutboxCreation.ticket`.
@@ -57,16 +57,6 @@ final class OutboxBatch {
         init(ticket: UInt64) { self.ticket = ticket }
 
         fileprivate var isUnreportedFailure: Bool { failure != nil && report == .open }
-
-        /// Reopens the steps that have receipts, so that they are sent again. Those without would take effect twice.
-        func repeatReceipts() {
-            for index in steps.indices where steps[index] == .decided(hasReceipt: true) {
-                steps[index] = .open
-                openSteps += 1
-            }
-            if report == .decided(hasReceipt: true) { report = .open }
-            isDone = false
-        }
 
         /// Called when the row takes over the progress of an earlier one, but could be a new row.
         func noteRewrite() {
@@ -166,7 +156,6 @@ final class OutboxBatch {
             // A step without a room may depend on any earlier row, as a disconnect does on a last message.
             if step.room == nil, delay != nil { return false }
             steps.removeFirst()
-            let hasReceipt = step.room.map(partitions.hub.stores) ?? false
             perform(step, as: identity(ofStep: index + 1, of: row), of: row) { [self] answer in
                 if case .failure(let refusal) = answer, case .migratedRow? = refusal.outcome {
                     row.progress.isUnreportedCopy = true
@@ -178,7 +167,7 @@ final class OutboxBatch {
                 // A duplicate of a row that is known to be new comes from the application's own idempotency key.
                 if case .success(.duplicate?) = answer, row.row.creation?.isNew != true { row.progress.isRepeat = true }
                 row.progress.sources[index] = step.sources(after: answer)
-                row.progress.steps[index] = .decided(hasReceipt: hasReceipt)
+                row.progress.steps[index] = .decided
                 row.progress.openSteps -= 1
                 conclude(row)
             }
@@ -289,7 +278,7 @@ final class OutboxBatch {
         let isQuiet = failure == nil && !row.progress.isReportRefused && hub.stores(settings.migratedRoom)
         let room = isQuiet ? settings.migratedRoom : settings.failedRoom
         var message = MessageBody(payload: json[...])
-        if hub.acceptsOrigins { message.origin = OutboxBatch.origin(ofReporting: row) }
+        if hub.acceptsOperations { message.origin = OutboxBatch.origin(ofReporting: row) }
         let body = message.encoded()
         let step = OutboxStep(room: room) { token in
             hub.publish(token, room: room, body: body[...])
@@ -299,7 +288,7 @@ final class OutboxBatch {
         // With a receipt, a cut report could pass for the whole one of a later reader, which would then delete the row.
         let isCut = failure != nil && !isWhole
         let hasReceipt =
-            !isCut && (!row.progress.isReportRefused || hub.supportsOutboxCreations && identity.creation != nil)
+            !isCut && (!row.progress.isReportRefused || identity.creation != nil)
         perform(step, as: hasReceipt ? identity : nil, of: row) { [self] answer in
             switch answer {
             case .success(.duplicate?) where failure != nil: break
@@ -314,7 +303,7 @@ final class OutboxBatch {
                 row.progress.isUnreportedCopy = true
             }
             if failure != nil {
-                row.progress.report = .decided(hasReceipt: hasReceipt && hub.stores(room))
+                row.progress.report = .decided
                 row.progress.isReportCut = isCut
             }
             conclude(row)

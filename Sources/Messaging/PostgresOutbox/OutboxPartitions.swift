@@ -129,7 +129,6 @@ final class OutboxPartitions {
         guard lanes[lane].isOpen(in: batch) else { return postpone(lanes[lane].delay) }
         guard lanes[lane].admits(step, in: batch) else { return postpone(.routine) }
         let claimID = lanes[lane].claimID
-        let creation = hub.supportsOutboxCreations ? creation : nil
         let token = expect { [self] answer in
             lanes[lane].note(answer, to: step, in: batch)
             guard case .failure(let refusal) = answer else { return done(answer) }

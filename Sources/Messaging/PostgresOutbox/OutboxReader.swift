@@ -11,8 +11,8 @@ import Rooms
 /// - Every node has a reader, but only the one on the owner of `failedRoom` is active. That merely avoids needless
 ///   work: the partitions fence all readers but one, and recognize the rows that they have seen (`OutboxStamp`).
 /// - Rows that a room holds back stay at the start of the table, so the reader has to read past them (`LookAhead`).
-/// - A migration of the table changes the bytes of a row that may be published already. From feature level 6, each step
-///   therefore carries an `OutboxCreation`, by which its partition still recognizes the row.
+/// - A migration of the table changes the bytes of a row that may be published already. Each step therefore carries an
+///   `OutboxCreation`, by which its partition still recognizes the row.
 ///
 /// Confined to its hub's thread.
 package final class OutboxReader {
@@ -78,8 +78,6 @@ package final class OutboxReader {
         var abandoned = AbandonedRows()
         var otherReaders = OtherReaderWatch()
         var sinceClaim = SinceClaim.read
-        /// False while the steps are sent without their `OutboxCreation`s, below feature level 6.
-        var sendsCreations = false
 
         init(_ source: any OutboxSource, _ partitions: OutboxPartitions, _ settings: Settings, at now: Instant) {
             self.source = source
@@ -94,9 +92,6 @@ package final class OutboxReader {
     /// Reading stops when this many rows wait for the standby, or this many for their deletion, because each read has
     /// to name all rows that it skips.
     private static let skipLimit = 50_000
-    /// A new cluster passes through feature level 5, at which erasure could not find a failed row's record, and a
-    /// migration could repeat a row. The reader gives the cluster this long to reach level 6.
-    private static let levelWait = Interval.seconds(3)
 
     package let settings: Settings
     private let hub: Hub
@@ -105,8 +100,6 @@ package final class OutboxReader {
     private let report: (Event) -> Void
     private var random: Xoshiro256
     private var counts = Figures()
-    /// When this node first saw a feature level with outboxes.
-    private var acceptedAt: Instant?
     /// Nil while the reader is not active.
     private var run: Run?
 
@@ -143,8 +136,7 @@ package final class OutboxReader {
     ///
     /// - Parameter isOwner: this shard owns `failedRoom`, and may write to it.
     package func tick(isOwner: Bool) {
-        if acceptedAt == nil, hub.acceptsOutboxes { acceptedAt = api.now }
-        guard isOwner, hub.acceptsOutboxes else { return stop() }
+        guard isOwner, hub.acceptsOperations else { return stop() }
         guard let run = self.run ?? start() else { return }
         run.partitions.claim(at: api.now)
         if run.deletions.keptForStandby > 0 { followStandby(run) }
@@ -183,9 +175,7 @@ package final class OutboxReader {
     // MARK: Reading
 
     private func readIfDue(_ run: Run) {
-        guard hub.supportsOutboxCreations || api.now - (acceptedAt ?? api.now) >= OutboxReader.levelWait else { return }
         guard run.schedule.beginRead(at: api.now) else { return }
-        if hub.supportsOutboxCreations, !run.sendsCreations { beginCreations(run) }
         let kept = run.deletions.keptForStandby
         guard kept < OutboxReader.skipLimit else {
             return backOff(run, because: .error("\(kept) rows wait for the standby (wait_for_standby)"))
@@ -211,15 +201,6 @@ package final class OutboxReader {
                 backOff(run, because: OutboxDelay(reason: failure.reason))
             }
         }
-    }
-
-    /// The cluster has reached feature level 6. The rows that are still in the table are read and sent once more, so
-    /// that the partitions add each row's `OutboxCreation` to its receipts.
-    private func beginCreations(_ run: Run) {
-        run.sendsCreations = true
-        run.rows.repeatReceipts()
-        run.deletions = PendingDeletions()
-        run.lookAhead.cancelPass()
     }
 
     private func take(_ page: OutboxPage, after request: OutboxRequest, _ run: Run) {

@@ -7,8 +7,7 @@ import Rooms
 /// A schema migration or an `UPDATE` can rewrite a row that is already published, so that its deletion misses it. Each
 /// row therefore comes with its *creation* (`OutboxCreation`): its `created_at`, a hash of its JSON value, and the
 /// versions of the row and of the table's schema. When the row is read again, the creation shows that it is a known
-/// row, and its finished steps are not repeated. The partitions make the same comparison, but only for stored rooms,
-/// and only from feature level 6.
+/// row, and its finished steps are not repeated. The partitions make the same comparison, but only for stored rooms.
 struct RowsInProgress {
     private struct Entry {
         let key: OutboxRowKey
@@ -47,13 +46,6 @@ struct RowsInProgress {
         creation.ticket = earlier.ticket
         return creation.match(earlier, hasSameBytes: known.key.digest == row.key.digest)
     }
-
-    /// Called when the cluster reaches feature level 6, at which partitions begin to store each row's creation. Reopens
-    /// the finished steps, so that the reader sends them again with the creation.
-    ///
-    /// Only steps for stored rooms are reopened. Their partition keeps a *receipt* for each step that it has answered
-    /// (`OutboxReceipt`), and so recognizes the repeat. A step without a receipt would take effect twice.
-    func repeatReceipts() { for entry in entries.values { entry.progress.repeatReceipts() } }
 
     mutating func forget(_ key: OutboxRowKey) { entries[key.id] = nil }
 

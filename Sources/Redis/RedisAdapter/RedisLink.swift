@@ -325,7 +325,6 @@ final class RedisLink {
         status.switches = switches
         status.foreignPeers = core.foreignPeers
         status.otherDeployments = core.otherDeployments
-        status.isCallChannelDenied = core.isCallChannelDenied
         status.counters = core.counters
         return status
     }

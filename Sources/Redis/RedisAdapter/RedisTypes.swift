@@ -73,7 +73,6 @@ package struct RedisAdapterStatus: Sendable {
     package var switches: UInt64 = 0
     package var foreignPeers: [String] = []
     package var otherDeployments: [String] = []
-    package var isCallChannelDenied = false
     package var counters = BackplaneCounters()
     /// The state of each master, unless the topology is `single`.
     package var masters: [(slots: Int, status: RedisAdapterStatus)] = []
@@ -102,6 +101,5 @@ package struct RedisAdapterStatus: Sendable {
         probeLatency = all.compactMap(\.probeLatency).max()
         foreignPeers = Set(all.flatMap(\.foreignPeers)).sorted()
         otherDeployments = Set(all.flatMap(\.otherDeployments)).sorted()
-        isCallChannelDenied = all.contains(where: \.isCallChannelDenied)
     }
 }

@@ -40,7 +40,7 @@ package final class Backplane {
         context = BackplaneContext(settings: settings, now: now, wall: wall)
         linkMonitor = LinkMonitor(context)
         calls = CallChannel(context)
-        peers = PeerRegistry(context, calls: calls)
+        peers = PeerRegistry(context)
         shardSubscriptions = ShardSubscriptions(context)
         pubSub = PubSubRooms(context, probeChannel: linkMonitor.probeChannel, shardSubscriptions: shardSubscriptions)
         missed = MissedMessageScan(context, pubSub: pubSub)
@@ -74,8 +74,6 @@ package final class Backplane {
     package var foreignPeers: [String] { peers.foreignPeers }
     /// Other deployments that use the same server and prefix.
     package var otherDeployments: [String] { peers.otherDeployments }
-    /// The ACL denies this node its call channel, so calls use the probe channels.
-    package var isCallChannelDenied: Bool { calls.isDenied }
     /// Why Redis cannot store guaranteed messages although it is reachable, or nil if no reason is known.
     package var refusal: String? { context.health.problem(at: context.now) }
 

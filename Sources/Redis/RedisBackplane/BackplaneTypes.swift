@@ -79,7 +79,7 @@ package enum BackplaneDirective: Sendable {
     /// Check whether the peer's gateway answers, then call `onPeerProbed`.
     case probePeer(String)
     /// Answer another node's request about client connections. Unless `isScoped`, it has arrived on the probe
-    /// channel, and may come from another deployment.
+    /// channel, which deployments share, and counts only if it is a client's command for its HTTP stream.
     case call([UInt8], isScoped: Bool)
     case event(BackplaneEvent)
 }

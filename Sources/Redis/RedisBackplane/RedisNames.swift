@@ -76,8 +76,7 @@ package struct RedisNames: Sendable {
         return (text(channel[(end + 1)...]), text(channel[calls.count..<end]))
     }
 
-    /// The first byte of another node's request about client connections. Version 0.3.0 sends these on the probe
-    /// channel, where a probe is a number.
+    /// The first byte of another node's request about client connections. A probe is a number instead.
     package static let callMark = UInt8(ascii: "?")
 
     /// The stream with the answers to a call.
@@ -91,8 +90,7 @@ package struct RedisNames: Sendable {
     /// A key that changes with the cursors of a room.
     func cursorGuard(of room: RoomName) -> [UInt8] { start + Array("cursors:".utf8) + label(room) }
 
-    /// A stream whose entries interrupt one reader's XREAD. Like `barrier`, it is among the nodes' keys, which even
-    /// an ACL that lists each kind of key of version 0.3.0 allows.
+    /// A stream whose entries interrupt one reader's XREAD. Like `barrier`, it is among the nodes' keys.
     func wakeUp(process: UInt64, reader: Int) -> [UInt8] { node("~wake:\(process):\(reader)") }
 
     /// A key that is only written so that WAIT has something to wait for.

@@ -4,13 +4,8 @@ package struct RevocationReport: AdminReport, Sendable, Equatable {
     package var state: String? = "done"
     /// The names of the members that have not confirmed the change. Nil if there are none.
     package var unreached: [String]?
-    /// True if members that are not in `unreached` may lack the change too. That happens below feature level 6, where
-    /// members cannot be asked, and `unreached` lists only those that are down or suspected. Nil if the node that
-    /// answers is too old to have this field, which also means unconfirmed.
-    package var unconfirmed: Bool?
+    /// Always false: every member that is not in `unreached` has the change.
+    package var unconfirmed: Bool? = false
 
-    package init(unreached: [String], isListComplete: Bool) {
-        self.unreached = unreached.isEmpty ? nil : unreached
-        unconfirmed = !isListComplete
-    }
+    package init(unreached: [String]) { self.unreached = unreached.isEmpty ? nil : unreached }
 }

@@ -55,7 +55,7 @@ package struct StatusReport: AdminReport, Sendable {
         package var rooms: Int
         package var degraded: Bool
         package var faulty: Bool
-        /// The number of up-to-date replicas that it lacks. Nil below feature level 3.
+        /// The number of up-to-date replicas that it lacks. Nil until the members are known.
         package var missingCopies: Int?
 
         package init(
@@ -93,14 +93,13 @@ package struct StatusReport: AdminReport, Sendable {
         package var healthy: Bool
         /// What is wrong. Empty if healthy.
         package var reason: String
-        /// The number of replicas that are missing or not up to date. Nil below feature level 3, and in Redis mode.
+        /// The number of replicas that are missing or not up to date. Nil in Redis mode.
         package var missingCopies: Int?
-        /// Replicas have diverged, or there is a split brain. Only an operator can resolve that. Nil from older
-        /// versions.
-        package var hasConflict: Bool?
-        /// Some partitions refuse writes for lack of disk space. Nil from older versions.
-        package var hasFullDisks: Bool?
-        /// A link of this node runs through a third one, which must therefore stay up. Nil from older versions.
+        /// Replicas have diverged, or there is a split brain. Only an operator can resolve that.
+        package var hasConflict: Bool
+        /// Some partitions refuse writes for lack of disk space.
+        package var hasFullDisks: Bool
+        /// A link of this node runs through a third one, which must therefore stay up. Nil in Redis mode.
         package var hasDetour: Bool?
 
         package init(_ problems: [String], missingCopies: Int?, hasConflict: Bool = false, hasFullDisks: Bool = false) {
@@ -162,7 +161,7 @@ package struct StatusReport: AdminReport, Sendable {
             package var hot: Bool
             /// Its busiest rooms, with the estimated number of publishes per second.
             package var rooms: [Name]
-            /// Its busiest keys, with the estimated number of commands per second. Older versions do not send them.
+            /// Its busiest keys, with the estimated number of commands per second.
             package var keys: [Name]?
 
             package init(
@@ -262,24 +261,24 @@ package struct StatusReport: AdminReport, Sendable {
     package var mode: String
     package var version: String
     package var cluster: String
-    /// The identity of the cluster, for `cluster.id`. Nil until it is known, and from older nodes.
+    /// The identity of the cluster, for `cluster.id`. Nil until it is known.
     package var clusterID: String?
     package var uptimeSeconds: Int
     /// Whether the node should get clients, and if not, why.
     package var ready: Bool
     package var reason: String
-    /// Nil from older versions, and in Redis mode.
+    /// Nil in Redis mode.
     package var health: Health?
     package var degraded: Bool
     package var diskHealthy: Bool
-    /// `slow`, `full` or `lost`. Nil if the disk is healthy, and before version 0.4.0.
+    /// `slow`, `full` or `lost`. Nil if the disk is healthy.
     package var diskProblem: String?
     package var controlLeader: String?
     /// The original name of `placementVersion`. It has nothing to do with a room's epoch.
     package var placementEpoch: UInt64
-    /// The version of the placement table. Nil from older nodes.
+    /// The version of the placement table.
     package var placementVersion: UInt64?
-    /// The feature level that the cluster has agreed on. Nil from versions that do not know feature levels.
+    /// The feature level that the cluster has agreed on. Nil until the node has one, and in Redis mode.
     package var featureLevel: Int?
     package var connections: Int
     package var sessions: Int
@@ -293,17 +292,16 @@ package struct StatusReport: AdminReport, Sendable {
     package var events: [Event]
     package var warnings: [String]
     /// Those of `warnings` that are to be expected on a local trial cluster. `vencejo status` shows them on request.
-    /// Nil from older versions, and in Redis mode.
+    /// Nil in Redis mode.
     package var advice: [String]?
-    /// Those of `ConditionCatalogue` that hold at this node. Nil from older versions.
+    /// Those of `ConditionCatalogue` that hold at this node. Nil in the public status.
     package var conditions: [ActiveCondition]?
-    /// Nil from older versions.
+    /// Nil in the public status.
     package var causes: [Cause]?
-    /// Those of this node's rooms that lag most. Nil if there are none, and from older versions.
+    /// Those of this node's rooms that lag most. Nil if there are none.
     package var stalledConsumers: [StalledConsumer]?
-    /// Nil from older versions, and in Redis mode.
+    /// Nil in Redis mode.
     package var disk: Disk?
-    /// Nil from older versions.
     package var process: Process?
     /// Nil in cluster mode, unless Redis is enabled there.
     package var redis: RedisReport?

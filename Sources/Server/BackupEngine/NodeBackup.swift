@@ -33,8 +33,6 @@ package final class NodeBackup: Sendable {
     private static let timeout = Interval.seconds(120)
     /// How long to wait for another node during a cut.
     private static let stepTimeout = Interval.milliseconds(200)
-    /// The first feature level that supports these requests and the control group's barrier entry.
-    private static let featureLevel: UInt16 = FeatureLevel.backup
 
     private let node: any BackupHost
     private let held = Lock<[UInt64: Held]>([:])
@@ -128,8 +126,7 @@ package final class NodeBackup: Sendable {
     }
 
     private func mark(_ id: UInt64) async -> Result<[UInt8], BackupRefusal> {
-        // Nodes below this level cannot decode the control group's barrier entry, and would exit.
-        let cuts = await onShards { $0.control.featureLevel < NodeBackup.featureLevel ? nil : $0.cut(for: id) }
+        let cuts = await onShards { $0.cut(for: id) }
         guard cuts.allSatisfy({ $0 != nil }) else { return refuse(409, "the owners have already resumed writing") }
         var writer = ByteWriter()
         writer.write(cuts.flatMap { $0 ?? [] })
@@ -138,9 +135,7 @@ package final class NodeBackup: Sendable {
 
     private func cut() async -> Result<[UInt8], BackupRefusal> {
         let level = await onShards { $0.control.featureLevel }.max() ?? 0
-        guard level >= NodeBackup.featureLevel else {
-            return refuse(409, "all nodes must run version 0.3.0 or newer (feature level 3)")
-        }
+        guard level >= FeatureLevel.oldestServed else { return refuse(503, "the cluster has not formed yet") }
         var reason = ""
         for attempt in 0..<10 {
             if attempt > 0 { try? await Task.sleep(for: .milliseconds(UInt64.random(in: 50...300))) }

@@ -34,8 +34,6 @@ package struct RestoreCalls: Sendable {
     ) {
         let hub = broker.hub
         guard hub.acceptsOperations else { return done(refusal(.operationsUnsupported)) }
-        // Members that run an older version cannot decode a message's author.
-        let keepsAuthors = broker.featureLevel >= FeatureLevel.messageIdentity
         func send(_ count: Int, _ request: (RequestToken) -> Void) {
             requests.ask(hub, count: count, request) { answers in
                 done(answers.map { outcome(of: $0, hub) } ?? refusal(.busy))
@@ -47,7 +45,7 @@ package struct RestoreCalls: Sendable {
                 hub.history($0, room: room, since: Position(epoch: 0, offset: after), limit: limit, reverse: false)
             }
         case .folded(let room, let after):
-            guard hub.supportsEdits, hub.policy(for: room).edits != nil else {
+            guard hub.policy(for: room).edits != nil else {
                 return done(.success(RestoreAnswer().encoded()))
             }
             let since = Position(epoch: 0, offset: after)
@@ -55,23 +53,9 @@ package struct RestoreCalls: Sendable {
         case .scheduled(let room, let place):
             send(1) { hub.scheduled($0, room: room, after: place, limit: SchedulePage.limitMax) }
         case .publish(let commands):
-            send(commands.count) { token in
-                var command = commands[Int(token.command)]
-                if !keepsAuthors { command.author = .unknown }
-                hub.change(token, command)
-            }
+            send(commands.count) { hub.change($0, commands[Int($0.command)]) }
         case .operation(let operations):
-            if case .stream = operations.first, !hub.supportsStreams {
-                return done(refuse(409, "the state of a durable stream needs feature level 4"))
-            }
-            send(operations.count) { token in
-                var operation = operations[Int(token.command)]
-                if !keepsAuthors, case .schedule(let room, var message, let delay) = operation {
-                    message.author = .unknown
-                    operation = .schedule(room, message, delay: delay)
-                }
-                hub.perform(token, operation)
-            }
+            send(operations.count) { hub.perform($0, operations[Int($0.command)]) }
         }
     }
 
@@ -103,8 +87,7 @@ package struct RestoreCalls: Sendable {
         switch error {
         case .notStored: refuse(409, "its namespace stores no messages: give it another class")
         case .messageTooLarge(let limit): refuse(409, "a message exceeds the node's limit of \(limit) bytes")
-        case .operationsUnsupported:
-            refuse(503, "the cluster is below feature level 3, or its rooms are still in Redis")
+        case .operationsUnsupported: refuse(503, "the cluster's rooms are still in Redis")
         case .noQuorum: refuse(503, "a partition has no majority: see vencejo status")
         case .diskFull: refuse(503, "the disks are full")
         case .standby(let primary): refuse(409, RequestError.standbyText(primary: primary))

@@ -93,6 +93,7 @@ extension Setting {
         _ path: Path<Int>,
         _ range: ClosedRange<Int>,
         required: Bool = false,
+        ifLower advice: String? = nil,
         _ documentation: String
     ) -> Setting {
         let allowed = "\(range.lowerBound)...\(range.upperBound)"
@@ -105,6 +106,7 @@ extension Setting {
             render: { String($0[keyPath: path]) },
             assign: { node, section in
                 guard let number = node.wholeNumber else { return Refusal(reason: "must be an integer, \(allowed)") }
+                if let advice, number < range.lowerBound { return Refusal(reason: "must be \(allowed): \(advice)") }
                 guard range.contains(number) else { return Refusal(reason: "must be \(allowed)") }
                 section[keyPath: path] = number
                 return nil

@@ -18,6 +18,7 @@ extension NodeService {
     /// Starts the backplane of a node in cluster mode, or in standalone mode, which is a cluster of one node.
     static func startCluster(_ setup: NodeSetup, _ parts: inout RunningParts) async throws -> NodeBackplane {
         let configuration = setup.configuration
+        try await UpgradeCheck.run(setup)
         let loops = setup.makeLoops()
         parts.add(.loops) { try? await loops.shutDown() }
         let inboxes = ShardInboxes(loops, setup.logger)
@@ -56,12 +57,7 @@ extension NodeService {
         let relay = try await mesh?.open(node, shards, emulation)
         if let mesh {
             try await first.loop.submit {
-                setup.quotas.startReporting(
-                    on: first,
-                    mesh.links,
-                    featureLevel: { members.list.featureLevel },
-                    while: { setup.clusterQuotas != nil }
-                )
+                setup.quotas.startReporting(on: first, mesh.links, while: { setup.clusterQuotas != nil })
             }.get()
         }
 

@@ -115,7 +115,6 @@ struct NodeRuntime: Sendable {
             self.records.adopt(records, overrules: overrules)
             takeover.recordsChanged()
         case .agreed(let settings): agreement.adopt(settings)
-        case .formed: storage.forgetFounderLevels(logger)
         case .leave:
             logger.notice("this node does not belong to the cluster any more")
             members.leave()

@@ -27,8 +27,6 @@ package struct NodeStorage: Sendable {
     private let isElsewhere: Bool
     /// Nil if the node has not formed a cluster.
     package let formation: Formation?
-    /// See `FounderLevels`. Empty once the cluster has formed.
-    package let founderLevels: [NodeID: UInt16]
     /// The gossip keyring after its last change. Nil if it was never changed.
     package let keyring: [UInt8]?
     /// The cluster's records as the node last knew them.
@@ -158,7 +156,6 @@ package struct NodeStorage: Sendable {
         keyring = try store.readMeta(GossipKeyring.file)
         records = setup.isBackupViewer ? ClusterRecords() : try RecordsFile.read(in: store)
         agreed = try SettingsAgreement.load(from: store)
-        founderLevels = agreed == nil ? try FounderLevels.load(from: store) : [:]
         try NodeWatermarks.Start.check(store)
         // Every reason to refuse the directory comes before this.
         try store.beginWriting(&recovery.report)
@@ -234,19 +231,10 @@ package struct NodeStorage: Sendable {
     }
 
     /// Saves the cluster that the node has formed. From then on, the node belongs to it.
-    package func save(_ formation: Formation, _ members: MemberList, levels: [NodeID: UInt16]) async throws {
-        if !levels.isEmpty { try await write(FounderLevels.file, FounderLevels.encode(levels)) }
+    package func save(_ formation: Formation, _ members: MemberList) async throws {
         try await write(EarlierRelease.marker, [1])
         try await write(Formation.file, formation.encoded)
         try await write(MemberList.file, members.encoded)
-    }
-
-    /// From now on, a founder may get a pin or be rolled back.
-    package func forgetFounderLevels(_ logger: Logger) {
-        writer.writeMeta(FounderLevels.file, FounderLevels.encode([:])) { result in
-            guard case .failure(let error) = result else { return }
-            logger.error("the founders' feature levels were not cleared", metadata: ["reason": "\(error)"])
-        }
     }
 
     /// Saves the node's new location, if any, and makes this directory the original. Called when the node enters its

@@ -5,8 +5,8 @@ import Primitives
 
 /// Decides how a node saves the Redis users and revocations (`ClusterRecords`), so that it knows them after a restart.
 ///
-/// One file has all records. Rewriting it for each of many revocations would cost more and more, so from feature level
-/// 6, a second file has the changes since the first was written.
+/// One file has all records. Rewriting it for each of many revocations would cost more and more, so a second file
+/// has the changes since the first was written.
 package struct RecordsFile {
     static let name = "records"
     private static let changesName = "records-changes"
@@ -17,8 +17,8 @@ package struct RecordsFile {
     private var changed: [[UInt8]: ClusterRecords.Change.Row] = [:]
     private var changedBytes = 0
     /// False while the caller has to call `nextWrite`, and write the result. It turns true when `nextWrite` returns the
-    /// last write that is needed, so before that write has reached the disk. From feature level 6, saving all records
-    /// takes two writes: one of the first file, and one that replaces the outdated second file.
+    /// last write that is needed, so before that write has reached the disk. Saving all records takes two writes:
+    /// one of the first file, and one that replaces the outdated second file.
     package private(set) var isSaved = true
 
     package init() {}
@@ -62,10 +62,9 @@ package struct RecordsFile {
     /// Call it after a write has failed. The next write then has all records.
     package mutating func noteFailure() { base = nil }
 
-    package mutating func nextWrite(_ records: ClusterRecords, at level: UInt16) -> (name: String, bytes: [UInt8]) {
+    package mutating func nextWrite(_ records: ClusterRecords) -> (name: String, bytes: [UInt8]) {
         var writer = ByteWriter()
-        let hasChangesFile = level >= FeatureLevel.manyRevocations
-        if hasChangesFile, let base, changedBytes <= min(base.bytes, RecordsFile.changedBytesMax) {
+        if let base, changedBytes <= min(base.bytes, RecordsFile.changedBytesMax) {
             writer.writeVarint(base.revision)
             ClusterRecords.Change(revision: records.revision, rows: Array(changed.values)).encode(into: &writer)
             isSaved = true
@@ -74,7 +73,7 @@ package struct RecordsFile {
         records.encode(into: &writer)
         // The next write must replace the old changes file. Otherwise the next start could apply that file, if its base
         // revision equals the new one: a cluster reuses revision numbers after it has lost committed writes.
-        isSaved = !hasChangesFile
+        isSaved = false
         base = (records.revision, writer.count)
         changed = [:]
         changedBytes = 0

@@ -21,6 +21,8 @@ package enum NodeError: Error, CustomStringConvertible {
     /// The data directory has part of a backup.
     case unfinishedRestore(String)
     case featureLevel(cluster: UInt16, program: UInt16)
+    /// Another node runs a version beside which this one cannot run.
+    case oldPeer(String)
     case shortLog(group: GroupID, entry: LogIndex)
     case listen(what: String, host: String, port: Int, reason: String)
     case socketFile(path: String, reason: String)
@@ -92,6 +94,7 @@ package enum NodeError: Error, CustomStringConvertible {
         case .regionRemoved: "region.peers is empty: closing region_port needs a restart"
         case .meshTLSMode:
             "mesh.tls_certificate: to turn mesh TLS on or off, stop all nodes and then start them again"
+        case .oldPeer(let reason): reason
         case .tokens(let reason), .certificates(let reason), .audit(let reason), .httpClient(let reason): reason
         case .takenOver(let evidence, let key):
             "it is configured for Redis mode, but \(evidence) says that a cluster has taken over the rooms, and would "

@@ -31,8 +31,6 @@ package final class ClusterQuotas: ClusterQuota {
         deinit { if !keys.isEmpty { counts.ledger.withLock { $0.disconnect(keys) } } }
     }
 
-    /// The first feature level that supports `QuotaUsage`.
-    private static let featureLevel: UInt16 = FeatureLevel.quotas
     private static let listedUsers = 20
 
     private let connectionsPerUser: Int
@@ -124,17 +122,12 @@ package final class ClusterQuotas: ClusterQuota {
     // MARK: Peers
 
     /// Starts to report to the other nodes. Called on the loop of the mesh.
-    package func startReporting(
-        on shard: Shard,
-        _ mesh: Mesh,
-        featureLevel: @escaping () -> UInt16,
-        while isWanted: @escaping () -> Bool
-    ) {
+    package func startReporting(on shard: Shard, _ mesh: Mesh, while isWanted: @escaping () -> Bool) {
         var due = Instant.zero
         shard.atEveryTick { [self] now, _ in
             guard due <= now else { return }
             due = max(due + QuotaLedger.reportInterval, now)
-            guard featureLevel() >= ClusterQuotas.featureLevel, isWanted() else { return }
+            guard isWanted() else { return }
             for (node, usage) in counts.ledger.withLock({ $0.reports(at: now) }) {
                 mesh.send(to: node, PeerMessage.quotaUsage(usage))
             }

@@ -103,7 +103,7 @@ package enum NodeWarnings {
         ]
     }
 
-    /// Says which members hold the feature level back, and which settings have no effect at that level.
+    /// Says which members hold the feature level back.
     ///
     /// - Parameter members: the other members' names, and the levels and versions that gossip has reported for them.
     package static func lowLevel(
@@ -119,7 +119,11 @@ package enum NodeWarnings {
             )
         }
         let behind = members.filter { $0.level ?? 0 <= level }
-        if configuration.gossips, level < wanted, !behind.isEmpty {
+        if level < FeatureLevel.oldestServed {
+            warnings.append(
+                "the cluster serves nobody at feature level \(level): start a majority of its nodes on this version"
+            )
+        } else if configuration.gossips, level < wanted, !behind.isEmpty {
             let reasons = behind.map { (name: String, level: UInt16?, version: String?) -> String in
                 guard level != nil, let version else { return "\(name) has not been heard by gossip" }
                 return BuildInfo.isNewer(than: version)
@@ -128,33 +132,6 @@ package enum NodeWarnings {
             warnings.append("the feature level stays at \(level): \(reasons.sorted().joined(separator: ", "))")
         }
         return warnings
-            + ineffectiveSettings(at: level, configuration, canRise: configuration.gossips || members.isEmpty)
-    }
-
-    /// Names the settings that need a higher feature level.
-    package static func ineffectiveSettings(
-        at level: UInt16,
-        _ configuration: ClusterConfiguration,
-        canRise: Bool = true
-    ) -> [String] {
-        var needs: [(settings: String, level: UInt16)] = []
-        let categories = configuration.keyCategories
-        if !categories.isEmpty {
-            let hasRules = categories.contains { !$0.dependencies.isEmpty || !$0.rooms.isEmpty }
-            let settings =
-                level < FeatureLevel.keyCategories ? "key categories" : "the invalidation rules of key categories"
-            needs.append((settings, hasRules ? FeatureLevel.cacheInvalidation : FeatureLevel.keyCategories))
-        }
-        if configuration.namespaces.contains(where: \.isEditable) {
-            needs.append(("the editing settings of namespaces", FeatureLevel.edits))
-        }
-        let advice =
-            canRise
-            ? ": see docs/operations/restarts.md#feature-levels"
-            : ", but the level cannot rise with gossip.enabled = false"
-        return needs.filter { level < $0.level }.map {
-            "\($0.settings) have no effect at feature level \(level). This file needs level \($0.level)\(advice)"
-        }
     }
 
     /// A sentence for each peer that the node `name` cannot reach.

@@ -171,7 +171,6 @@ final class RedisRooms {
                 [RESPCommand("XINFO", "GROUPS", RESPArgument($0)), RESPCommand("XINFO", "STREAM", RESPArgument($0))]
             }
         )
-        let featureLevel = await node.featureLevel()
         let history = master?.history ?? ""
         var waiting: [StreamCopy] = []
         var seen: Set<RoomName> = []
@@ -187,16 +186,7 @@ final class RedisRooms {
                 let stream = StreamHead(groups: values[0], stream: values[1]),
                 RoomPart.fits(room: room, head: stream.head)
             else { continue }
-            waiting.append(
-                StreamCopy(
-                    room,
-                    key: key,
-                    stream,
-                    history: history,
-                    configEpoch: master?.epoch ?? 0,
-                    featureLevel: featureLevel
-                )
-            )
+            waiting.append(StreamCopy(room, key: key, stream, history: history, configEpoch: master?.epoch ?? 0))
         }
         var copies: [StreamCopy] = []
         while !waiting.isEmpty {

@@ -12,7 +12,6 @@ package protocol TakeoverHost: Sendable {
     var configuration: ClusterConfiguration { get }
     var members: [ClusterNode] { get }
 
-    func featureLevel() async -> UInt16
     /// False if the node knows of a problem in the cluster, such as missing replicas.
     func isClusterHealthy() async -> Bool
     /// Nil unless the node is connected to the Redis that holds the rooms.

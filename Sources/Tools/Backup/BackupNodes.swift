@@ -35,7 +35,7 @@ package struct BackupNodes: Sendable {
         let ids = Set(cluster.endpoints.compactMap(\.report.clusterID)).sorted()
         guard let id = ids.first else {
             guard configuration.mode != .redis else { throw BackupFailure("nodes in Redis mode keep no data") }
-            throw BackupFailure("no node knows its cluster's id: the cluster has not formed, or is older than 0.3.0")
+            throw BackupFailure("no node knows its cluster's id: the cluster has not formed")
         }
         guard ids.count == 1 else {
             throw BackupFailure(

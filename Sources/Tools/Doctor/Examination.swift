@@ -61,8 +61,7 @@ package struct Examination {
         }
         var tables: [[String]: String] = [:]
         findings += configuration.postgresOutboxes.flatMap {
-            PostgresChecks(outbox: $0, highestFeatureLevel: configuration.cluster.highestFeatureLevel, status: status)
-                .findings(tables: &tables)
+            PostgresChecks(outbox: $0, status: status).findings(tables: &tables)
         }
         return DoctorReport(node: own.id, user: ServiceAccount.currentUser, findings: findings)
     }

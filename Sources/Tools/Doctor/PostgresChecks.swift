@@ -7,7 +7,6 @@ import Primitives
 /// Logs in to the database of a PostgreSQL outbox, and examines its table without changing it.
 struct PostgresChecks {
     let outbox: PostgresOutboxSection
-    let highestFeatureLevel: Int
     /// The report of this machine's node, if it is running.
     let status: StatusReport?
 
@@ -30,13 +29,13 @@ struct PostgresChecks {
         let fix =
             try maySafelyMigrate(table, connection)
             ? "Make it a timestamptz: ALTER created_at TYPE timestamptz USING created_at AT TIME ZONE 'UTC'"
-            : "Leave it until a running node reports feature level 6 and no row waits, or rows can repeat"
+            : "Leave it until a node runs and no row waits, or rows can repeat"
         return [check(.warning, "created_at has no time zone, so the lag may be wrong", fix: fix)]
     }
 
     /// Only the receipts of feature level 6 survive a migration. Any row that waits now may have an older one.
     private func maySafelyMigrate(_ table: String, _ connection: PostgresConnection) throws(OutboxFailure) -> Bool {
-        guard status?.featureLevel ?? 0 >= Int(FeatureLevel.outboxCreations) else { return false }
+        guard status?.featureLevel ?? 0 >= Int(FeatureLevel.oldestServed) else { return false }
         guard let newest = try connection.query("SELECT id FROM \(table) ORDER BY id DESC LIMIT 1").first?.first,
             let id = Int64(newest)
         else { return true }
@@ -49,11 +48,7 @@ struct PostgresChecks {
 
     /// A table in good order is of no use if no node reads it.
     private var readerFindings: [Finding] {
-        guard min(highestFeatureLevel, status?.featureLevel ?? .max) >= Int(FeatureLevel.edits) else {
-            let fix = "Upgrade all nodes, and remove cluster.highest_feature_level"
-            return [check(.failed, "is not read below feature level \(FeatureLevel.edits)", fix: fix)]
-        }
-        return (status?.causes ?? []).filter { $0.text.hasPrefix("PostgreSQL outbox \(outbox.name) ") }.map {
+        (status?.causes ?? []).filter { $0.text.hasPrefix("PostgreSQL outbox \(outbox.name) ") }.map {
             check(.failed, $0.text, fix: "See \($0.runbook)")
         }
     }

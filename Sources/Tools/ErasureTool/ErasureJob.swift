@@ -78,7 +78,6 @@ package struct ErasureJob {
             Output.error("searching partition \(partition + 1) of \(partitions): found \(found)")
         }
         if let subject {
-            try ErasureJob.expectSupport(in: client.reports)
             let record = try await erase(subject, partitions: partitions, &sweep, &client, &summary)
             try await sweep.eraseCopies(with: record, &client)
             tell(result(of: subject, messages: summary.messages, deadLetters: sweep.copies))
@@ -108,12 +107,6 @@ package struct ErasureJob {
         if subject != nil { tell(ErasureJob.backupNotice) }
         if isJSON { Output.line(AdminJSON.encode(summary)) }
         return isDryRun || summary.complete
-    }
-
-    /// Throws if a node runs a version that does not support erasure. Without this check, the job would fail with the
-    /// misleading error that the node's partitions have no owner.
-    static func expectSupport(in reports: [ErasureClient.Report]) throws {
-        if let old = reports.first(where: { $0.isTooOld }) { throw ErasureFailure("\(old.node): \(old.reason)") }
     }
 
     private static func counted(_ count: some BinaryInteger, _ noun: String) -> String {

@@ -187,13 +187,12 @@ struct RoomRestore: Sendable {
         let firstOverdue = state.head(of: room).next
         var possiblyErased: Set<UInt64> = []
         while let page = try savedPage(from: &offset, overdue) {
-            for var publication in page {
+            for publication in page {
                 if erased.covers(publication) || isErasedLetter(publication) {
                     outcome.erased += 1
                 } else if hasExpired || publication.isStale(at: began) {
                     outcome.expired += 1
                 } else {
-                    publication.body = job.target.carried(try MessageBody(decoding: publication.body)).encoded()[...]
                     missing.noteSaved(publication)
                     if publication.offset >= firstOverdue, publication.timestamp < erased.unknownBefore {
                         possiblyErased.insert(publication.offset)
@@ -310,7 +309,7 @@ struct RoomRestore: Sendable {
         while stamp.sequence < offsets.count, let page = try savedPage(from: &offset, overdue) {
             var commands: [PublishCommand] = []
             for publication in page where offsets.contains(publication.offset) {
-                var message = job.target.carried(try MessageBody(decoding: publication.body))
+                var message = try MessageBody(decoding: publication.body)
                 let age = max(began, publication.timestamp) - publication.timestamp
                 if message.timeToLive > 0 { message.timeToLive -= min(age, message.timeToLive - 1) }
                 let command = PublishCommand(room: room, producer: stamp, body: message.encoded()[...])
@@ -388,7 +387,7 @@ struct RoomRestore: Sendable {
                     at: now
                 )
                 let rows: [Publication] = page.publications.filter { !isErasedLetter($0) }
-                let commands = try rows.map { row in
+                let commands = rows.map { row in
                     let key = MessageBody.key(of: row.body) ?? []
                     let rest = table.deadline(of: key).map { max($0, now + 1) - now } ?? 0
                     let terms = TableTerms(
@@ -396,8 +395,7 @@ struct RoomRestore: Sendable {
                         timeToLive: rest,
                         keysMax: keysMax
                     )
-                    let body = job.target.carried(try MessageBody(decoding: row.body)).encoded()[...]
-                    return PublishCommand(room: room, body: body, terms: terms)
+                    return PublishCommand(room: room, body: row.body, terms: terms)
                 }
                 try await write(commands, size: \.body.count, as: RestoreCall.publish, counting: \.tableKeys)
                 next = page.next

@@ -11,8 +11,6 @@ import VencejoClient
 protocol RoomTarget: Sendable {
     /// Throws `RoomRefusal` for errors that affect only this room.
     func call(_ call: RestoreCall) async throws -> RestoreAnswer
-    /// The message as it would arrive through this target.
-    func carried(_ message: MessageBody) -> MessageBody
 }
 
 /// A room rejects the restored data.
@@ -23,8 +21,6 @@ struct AdminRooms: RoomTarget {
     private let clients: [AdminClient]
     /// How long to retry a call that no node can currently serve.
     private var retryTimeout = Interval.seconds(60)
-    /// The cluster may be at a lower feature level than the backup.
-    private var acceptsOrigins = true
 
     init(_ clients: [AdminClient]) { self.clients = clients }
 
@@ -46,15 +42,6 @@ struct AdminRooms: RoomTarget {
         if let failure, usable.isEmpty { throw failure }
         guard !usable.isEmpty else { throw await BackupNodes.silence(of: cluster) }
         clients = usable
-        acceptsOrigins = cluster.endpoints.contains {
-            $0.report.featureLevel ?? 0 >= Int(FeatureLevel.messageOrigins)
-        }
-    }
-
-    func carried(_ message: MessageBody) -> MessageBody {
-        var message = message
-        if !acceptsOrigins { message.origin = nil }
-        return message
     }
 
     func call(_ call: RestoreCall) async throws -> RestoreAnswer {

@@ -67,10 +67,6 @@ extension GatewayShard {
         get { edge.namesSenders }
         set { edge.namesSenders = newValue }
     }
-    package var describesSenders: Bool {
-        get { edge.describesSenders }
-        set { edge.describesSenders = newValue }
-    }
     @discardableResult
     package func use(_ revocations: Revocations) -> [[UInt8]: Timestamp] { edge.use(revocations) }
     package func use(_ authorizer: any ClientAuthorizer) { edge.authorizer = authorizer }

@@ -71,10 +71,8 @@ package final class ClientEdge {
     package var finder: (any SessionFinder)?
     /// While it is nil, `/emulation` only reaches the sessions of this shard.
     package var emulationForwarder: (any EmulationForwarder)?
-    /// All nodes can decode publications that include their sender.
+    /// Publications can include their sender. False in Redis mode.
     package var namesSenders = false
-    /// All nodes can also decode the sender's per-room info.
-    package var describesSenders = false
 
     package init(configuration: GatewayConfiguration, loop: any EdgeLoop, broker: any EdgeBroker) {
         precondition(configuration.pingInterval > .zero && configuration.pingTimeout > .zero)

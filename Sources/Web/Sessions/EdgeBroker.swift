@@ -24,9 +24,9 @@ package protocol SessionBroker: AnyObject {
     /// The same for a client that publishes at this priority.
     func isBackedUp(for priority: RoomPriority) -> Bool
     var shedder: LoadShedder { get }
-    /// False in Redis mode, during a takeover from Redis, and below feature level 5.
+    /// False in Redis mode, and during a takeover from Redis.
     var acceptsEdits: Bool { get }
-    /// Whether a message may have a `MessageOrigin`. The same, but from feature level 6.
+    /// Whether a message may have a `MessageOrigin`. False in the same cases.
     var acceptsOrigins: Bool { get }
 
     /// Adds an event to the lifecycle room.
@@ -38,7 +38,7 @@ package protocol SessionBroker: AnyObject {
     /// Returns how many messages were acknowledged for the first time.
     func acknowledge(_ session: SessionID, room: RoomName, position: Position) throws(RequestError) -> UInt64
     /// Stores the session's named cursor immediately, with these failed attempts unless it knows of later ones. Returns
-    /// false if it has none, or below feature level 4.
+    /// false if it has none.
     func storeCursor(_ session: SessionID, _ room: HubRoomID, failures: FailedAttempts) -> Bool
     /// See `Hub.saveCursors`.
     func saveCursors(of session: SessionID) -> Bool
@@ -100,5 +100,6 @@ package protocol EdgeBroker: SessionBroker {
 }
 
 extension Hub: EdgeBroker {
-    package var acceptsEdits: Bool { supportsEdits && acceptsOperations }
+    package var acceptsEdits: Bool { acceptsOperations }
+    package var acceptsOrigins: Bool { acceptsOperations }
 }

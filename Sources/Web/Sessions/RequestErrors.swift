@@ -53,16 +53,12 @@ extension RequestError {
         case .notStored: ClientError(code: 108, message: "the room keeps no history")
         case .keyed: ClientError(code: 107, message: "the room is keyed: use map_publish, or a map subscription")
         case .operationsUnsupported:
-            ClientError(
-                code: 108,
-                message: "not available in Redis mode, during a takeover from Redis, or in a cluster below feature "
-                    + "level 3, or 4 for the epoch of expected_position (see vencejo status)"
-            )
+            ClientError(code: 108, message: "not available in Redis mode, or during a takeover from Redis")
         case .editsUnsupported:
             ClientError(
                 code: 108,
-                message: "not available: editing and erasure need a cluster at feature level 5 (see vencejo status), "
-                    + "and work neither in Redis mode nor during a takeover from Redis"
+                message:
+                    "not available: editing and erasure work neither in Redis mode nor during a takeover from Redis"
             )
         case .producersUnsupported:
             ClientError(code: 107, message: "producers are not available in Redis mode: use an idempotency key")

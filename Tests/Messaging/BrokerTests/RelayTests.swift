@@ -45,11 +45,18 @@ import Testing
     }
 
     /// Returns the kinds of the messages since the last call: first those for nodes, then those for hubs.
+    /// Answers to roll calls are left out.
     private func takeOutput() -> String {
-        var texts = context.output.peers.map { "\($0.message)" }
+        var texts = context.output.peers.map { "\($0.message)" }.filter { !$0.hasPrefix("signal(") }
         for case (_, .hub(let message)) in context.output.shards { texts.append("\(message)") }
         context.output = BrokerOutput()
         return texts.map { text in String(text.prefix { $0 != "(" }) }.joined(separator: " ")
+    }
+
+    /// Node 2 claims the partition, and ends its roll call.
+    private func findOwner(_ relay: Relay) {
+        relay.note(two, term: 1)
+        relay.resume(by: two)
     }
 
     /// Returns a relay with one command of a client.
@@ -81,7 +88,7 @@ import Testing
 
     @Test func `the window holds for Redis clients only while an owner that is heard leaves the stream unanswered`() {
         let relay = busyRelay()
-        relay.note(two, term: 1)
+        findOwner(relay)
         relay.flush()
         for (time, restarts): (UInt64, UInt64) in [(2000, 1), (2001, 2)] {
             advance(to: time, ticking: relay)
@@ -96,7 +103,7 @@ import Testing
 
     @Test func `a room takes each message once from its owner, waits for one that is behind, and is left last`() {
         let relay = RoomRelay(partition: partition, context: context)
-        relay.note(two, term: 1)
+        findOwner(relay)
         func answer(next: UInt64) -> String {
             for case .fetch(let request) in context.output.peers.map(\.message) {
                 let head = RoomHead(epoch: 5, first: 1, next: next)
@@ -137,7 +144,7 @@ import Testing
         advance(to: 1501, ticking: relay)
         expectSame(takeOutput(), "registered")
         relay.unregister(room, hub: 2, count: 1)
-        relay.note(two, term: 1)
+        findOwner(relay)
         expectSame(answer(epoch: 5), "fetch resumed registered")
         relay.receive(room, 6, [], from: two)
         expectSame(answer(epoch: 6), "fetch roomReset resumed")
@@ -153,7 +160,7 @@ import Testing
         var requests: [FetchRequest] {
             context.output.peers.compactMap { if case .fetch(let request) = $0.message { request } else { nil } }
         }
-        relay.note(two, term: 1)
+        findOwner(relay)
         relay.register(room, hub: 1, count: 1)
         for head in [RoomHead(epoch: 5, first: 1, next: 4), RoomHead(epoch: 6, first: 1, next: 9)] {
             relay.receive(room, head.epoch, [], from: two)
@@ -172,7 +179,7 @@ import Testing
 
     @Test func `reads are bounded, repeated and given up on time, and later cursors do not delay the first`() {
         let relay = RoomRelay(partition: partition, context: context)
-        relay.note(two, term: 1)
+        findOwner(relay)
         for _ in 1...3 { relay.fetch(RoomRequest.Fetch(partition: partition, room: room), hub: 1) }
         relay.ask(ChannelQuery.patterns, hub: 1, token: 1)
         expectSame(takeOutput(), "fetch fetch fetched channelReply")
@@ -194,7 +201,7 @@ import Testing
 
     @Test func `a read of keys takes only its owner's answer, and is repeated if the owner is busy`() {
         let relay = KeyRelay(partition: partition, context: context)
-        relay.note(two, term: 1)
+        findOwner(relay)
         relay.read(KeyTests.batch("GET k")[...], hub: 1, token: .nobody)
         let replies: [(NodeID, KeyReadReply.Status)] = [(three, .ok(.replied([]))), (two, .busy)]
         for case .keyRead(let read) in context.output.peers.map(\.message) {
@@ -339,7 +346,7 @@ import Testing
     @Test func `presence greets a silent owner twice a second, and gives up a question after four seconds`() {
         for command in [founding(), .setFeatureLevel(3)] { _ = context.control.apply(command) }
         let relay = RoomRelay(partition: partition, context: context)
-        relay.note(two, term: 1)
+        findOwner(relay)
         for _ in 1...3 { relay.neededPresence.receive(PresenceRequest.ask(PresenceQuery(room: room), hub: 1, .nobody)) }
         expectSame(takeOutput(), "presence presenceAnswered")
         for (time, expected): (UInt64, String) in [(499, ""), (500, "presence"), (3999, "presence")] {
@@ -419,7 +426,7 @@ import Testing
         batch.ticket = 1
         relay.execute(batch.encoded()[...], hub: 1, token: .nobody, deadline: .distantFuture)
         relay.decide(1, .waits([]))
-        relay.note(two, term: 1)
+        findOwner(relay)
         let before = context.hub.inFlight.total.commands
         for (time, expected): (UInt64, String) in [(0, "keyRead keys"), (9999, ""), (10_000, "keyRead served")] {
             advance(to: time, ticking: relay)

@@ -51,7 +51,7 @@ import Testing
             .revocation(of: Array("\($0)".utf8) + repeatElement(0, count: 80), record)
         }
         let change = ClusterRecords.Change(revision: 0, rows: rows)
-        #expect(ClusterRecords().refusal(of: change, at: 5)?.contains("feature level 6") == true)
+        #expect(ClusterRecords().changed(by: change, at: 5) == nil)
         let many = try #require(ClusterRecords().changed(by: change, at: 6))
         let records = try changing(many, Row(name: [1], value: Array(repeating: 0, count: 1_000_000)))
         var writer = ByteWriter()
@@ -69,7 +69,7 @@ import Testing
         let rows: [Row] = [
             .revocation(of: [1], record), .revocation(of: user(0), record), .revocation(of: user(0), nil),
         ]
-        let refusals = rows.map { records.refusal(of: .init(revision: 1, rows: [$0]), at: 6) }
+        let refusals = rows.map { records.refusal(of: .init(revision: 1, rows: [$0])) }
         #expect(refusals == [RevocationTable.refusal, nil, nil])
     }
 }

@@ -12,7 +12,7 @@ import time
 import tomllib
 from stand_ins import Cluster, Down, Node, closed_port, member, partition, report, run_all
 
-HEALTHY = dict(healthy=True, reason="", missingCopies=0)
+HEALTHY = dict(hasConflict=False, hasFullDisks=False, healthy=True, reason="", missingCopies=0)
 REDIS_MODE = dict(VENCEJO_CLUSTER_BACKPLANE="redis", VENCEJO_REDIS_URL=f"redis://127.0.0.1:{closed_port()}")
 
 
@@ -63,7 +63,7 @@ def test_status_shows_every_figure_and_trouble():
         partitions=[partition("n2"), partition("n1"), partition("n1"), partition(None, role="none")],
         connections=4, publishesAccepted=5, messagesSent=6, logBytes=1536, degraded=True, clusterID="c",
         disk=dict(path="d", freeBytes=2048, totalBytes=4096),
-        health=dict(healthy=False, reason="bad", missingCopies=1), **both)
+        health=HEALTHY | dict(healthy=False, reason="bad", missingCopies=1), **both)
     Cluster(first, second, Down("n3"), Down("n4")).run("status --events", 1, """
         Cluster vencejo, …: 3 of 4 partitions have an owner, placement version 7, control leader n1, id c
 
@@ -117,9 +117,6 @@ def test_status_succeeds_only_if_a_node_can_safely_be_stopped():
         (1, dict(health=HEALTHY | dict(healthy=False), mode="redis")),
     ]:
         Cluster(Node("n1", clusterID="c"), Node("n2", **fields)).run("status", status, "Cluster …")
-    for status, state in (0, "up"), (1, "down"):
-        upgrading = Node("n1", featureLevel=1, nodes=[member("n1"), member("n2", state)])
-        Cluster(upgrading, Down("n2")).run("status", status, "Cluster …")
     Cluster(Node("n1", {"/status": (503, "n1 is waiting for n2")}), Node("n2", {"/status": (401, "who?")})).run(
         "status", 1, "n1 is waiting for n2 (n1-admin)\nn2 does not answer: who? (n2-admin)")
 

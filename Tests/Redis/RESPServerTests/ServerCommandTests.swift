@@ -393,7 +393,6 @@ private final class Dialogue {
         try dialogue.play(script)
         #expect(try await server.onLoop { _, edge in edge.metrics.patternsRefused } == 3)
         server.node.adopt(MessageLimits(other: 1), restrictsDefaultUser: false)
-        try await server.onLoop { broker, _ in broker.featureLevel = FeatureLevel.scriptLimits }
         try dialogue.play("PUBLISH c xy → …too large… | EVAL return(redis.call(unpack(ARGV))) 0 PUBLISH c xy → …large…")
         try await server.onLoop { broker, _ in broker.featureLevel = 1 }
         try dialogue.play("REPLCONF rdb-only 1 → OK | SYNC → -TRYAGAIN…")

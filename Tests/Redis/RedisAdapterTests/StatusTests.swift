@@ -20,7 +20,6 @@ import Testing
         var other = one
         other.server = "b"
         other.probeLatency = Interval.seconds(2)
-        other.isCallChannelDenied = true
         other.foreignPeers = ["n2"]
         other.otherDeployments = ["7"]
         var total = one
@@ -30,7 +29,7 @@ import Testing
         let sums: [UInt64] = [total.breakerOpenings, total.poolRequests, total.poolRetries, total.counters.resets]
         #expect(sums == [2, 4, 6, 8])
         #expect(total.poolWaiting == 10 && total.server == "a, b")
-        #expect(total.probeLatency == other.probeLatency && total.isCallChannelDenied)
+        #expect(total.probeLatency == other.probeLatency)
         #expect(total.foreignPeers == ["n2"] && total.otherDeployments == ["7"])
     }
 

@@ -40,7 +40,6 @@ private final class Deployment: TakeoverHost, TakeoverSource {
     let topology = RedisTopology.cluster
 
     static func words(_ text: String) -> RESPValue { .array(text.split(separator: " ").map { .simple(String($0)) }) }
-    func featureLevel() -> UInt16 { .max }
     func isClusterHealthy() -> Bool { state.withLock { $0.isHealthy } }
     func source() -> (any TakeoverSource)? { self }
     func masters() -> [RedisAddress] { [RedisAddress(host: "a", port: 1)] }

@@ -143,41 +143,25 @@ import Testing
         #expect(problem() == nil)
     }
 
-    @Test("calls go to this deployment's nodes, including those of version 0.3.0, and to no others")
+    @Test("calls go to this deployment's nodes, and to no others")
     func audience() throws {
-        // Channel, subscribers, and the node's registration here. Only n2 has an old process in this deployment.
-        let rows: [(String, Int64, RESPValue)] = [
-            ("p~calls~0~n1", 1, text("0")), ("p~calls~1~n1", 1, text("0")), ("p~probe~n1", 3, text("0")),
-            ("p~calls~1~n2", 1, text("999000")), ("p~probe~n2", 2, text("999000")), ("p~probe~n3", 1, .null),
-        ]
-        let audience = try #require(CallAudience(names, listing: .array(rows.map { text($0.0) })))
-        let counts = rows.map { RESPValue.array([text($0.0), .integer($0.1)]) }
-        let targets = audience.targets(in: "0", replies: counts + rows.map { .array([$0.2]) }, at: 1_000_000)
-        #expect(targets.map { String(decoding: $0.channel, as: UTF8.self) } == ["p~calls~0~n1", "p~probe~n2"])
-        #expect(targets.map(\.processes) == [1, 1])
-        let replies = counts + rows.map { RESPValue.array([$0.2]) }
-        let later = [Timestamp(1_058_999), 1_059_000].map { audience.targets(in: "0", replies: replies, at: $0).count }
-        #expect(later == [2, 1], "a registration counts for a minute")
-        let unreadable = counts + rows.map { _ in RESPValue.error("NOPERM mget") }
-        #expect(audience.targets(in: "0", replies: unreadable, at: 1_000_000).map(\.node) == ["n1", "n1", "n2", "n3"])
-        #expect(audience.targets(in: nil, replies: unreadable, at: 1_000_000).map(\.processes) == [3, 2, 1])
+        let channels = ["p~calls~0~n1", "p~calls~1~n1", "p~probe~n1", "p~calls~0~n2", "p~probe~n3"]
+        let audience = try #require(CallAudience(names, listing: .array(channels.map { text($0) })))
+        let counts: [Int64] = [2, 1, 0]
+        #expect(audience.queries.count == counts.count)
+        let targets = audience.targets(in: "0", replies: counts.map { RESPValue.array([text(""), .integer($0)]) })
+        #expect(targets.map { String(decoding: $0.channel, as: UTF8.self) } == ["p~calls~0~n1"])
+        #expect(targets.map(\.processes) == [2])
     }
 
-    @Test("a node that may not use its call channel connects anyway, and registers as version 0.3.0 does")
+    @Test("a node that may not use its call channel disconnects, and names the ACL rule")
     func deniedCallChannel() {
         let scene = Scene()
         scene.step(60_000)
         scene.core.onConnected()
         scene.replyWithHistory()
         scene.core.onSubscriber(.error("NOPERM channel"))
-        for (kind, suffix) in [("subscribe", "~probe~n1"), ("subscribe", ""), ("psubscribe", ":*")] {
-            scene.core.onSubscriber(.push([text(kind), text("chat_system" + suffix), .integer(1)]))
-        }
-        #expect(scene.core.link.phase == .up)
-        #expect(scene.disconnects().isEmpty)
-        #expect(scene.core.isCallChannelDenied)
-        scene.step()
-        #expect(scene.pooled().contains { $0.1.first == "SET chat_system:node:n1 1000 PX 20000" })
+        #expect("\(scene.disconnects())".contains("add the ACL rule &chat_system*"))
     }
 
     private func refresh(_ log: inout RevocationLog, from redis: ModelRedis, at now: Timestamp = 1000) {

@@ -51,7 +51,7 @@ private struct Rig {
     func registration() throws {
         for (topology, pause) in [(RedisTopology.single, UInt64(30_000)), (.sharded, 5000)] {
             let rig = try Rig(topology)
-            let peers = PeerRegistry(rig.context, calls: CallChannel(rig.context))
+            let peers = PeerRegistry(rig.context)
             peers.listChannelsIfDue()
             rig.expectPause(pause) { peers.listChannelsIfDue() }
             peers.registerIfDue()

@@ -64,8 +64,8 @@ struct Swarm {
         if scenario.has(.standby) {
             (partitions, shards) = (primary?.partitions ?? min(partitions, 4), shards.map { min($0, 3) })
         }
-        let oldest = scenario.has(.standby) ? FeatureLevel.standby : FeatureLevel.initial
-        firstLevel = max(oldest, UInt16(random.pick(1...Int(FeatureLevel.newest) - 1)))
+        let oldest = FeatureLevel.oldestServed
+        firstLevel = UInt16(random.pick(Int(oldest)...Int(FeatureLevel.newest) - 1))
         // Either region may be upgraded first.
         if !scenario.has(.upgrade) || primary?.firstLevel ?? 0 == oldest && random.chance(1, in: 3) {
             firstLevel = FeatureLevel.newest

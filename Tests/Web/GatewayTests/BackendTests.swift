@@ -43,7 +43,6 @@ struct BackendTests {
             guard let authority = try? BackendAuthorizer(url, fields, on: loop) else { return }
             edge.use(authority)
             edge.namesSenders = true
-            edge.describesSenders = true
         }
         return node
     }

@@ -230,8 +230,7 @@ struct PresenceTests {
         #expect(try call("presence", #"{"channel":"off:a"}"#).hasPrefix(#"400 {"error":{"code":108"#))
         #expect(try call("presence", #"{"room":"a"}"#).contains("did you mean channel?"))
         for (error, start) in [
-            (PresenceError.featureLevel, #"400 {"error":{"code":108,"message":"presence needs feature level 3"#),
-            (.noQuorum, "503 "), (.timeout, "503 "), (.busy, "429 "),
+            (PresenceError.noQuorum, "503 "), (.timeout, "503 "), (.busy, "429 "),
         ] {
             await node.onLoop { broker, _ in broker.nextPage = .failure(error) }
             #expect(try call("presence_stats").hasPrefix(start))

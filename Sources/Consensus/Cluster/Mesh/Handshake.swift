@@ -6,6 +6,8 @@ package struct Hello: Equatable, Sendable {
     package static let magic: [UInt8] = Array("VMSH".utf8)
     package static let nonceBytes = 32
     package static let nameLimit = 64
+    /// Set in `features` by a node that sends and understands `HandshakeFrame.level`.
+    static let tellsLevel: UInt64 = 1 << 15
 
     package var protocolVersion: UInt16
     package var cluster: String
@@ -14,6 +16,8 @@ package struct Hello: Equatable, Sendable {
     package var incarnation: UInt64
     package var features: UInt64
     package var nonce: [UInt8]
+    /// See `MeshIdentity.featureLevel`. It follows in a frame of its own. Nil from versions before 0.7.0.
+    package var featureLevel: UInt16?
 
     package init(
         protocolVersion: UInt16,
@@ -42,6 +46,8 @@ package struct Hello: Equatable, Sendable {
 ///       proof(HMAC of both hellos)           →
 ///                                            ←   proof, or refusal
 ///       ready, or refusal                    →
+///
+/// If both hellos have the bit `tellsLevel`, each side sends its feature level before its proof.
 ///
 /// If both hellos say that they understand watermarks (`MeshWitness`), each side sends the other's last watermark once
 /// it has checked the other's proof, just before its own last frame.
@@ -73,6 +79,8 @@ package enum HandshakeFrame: Equatable, Sendable {
     case watermark([UInt8])
     /// A frame of the maximum length without content.
     case padding
+    /// See `MeshIdentity.featureLevel`.
+    case level(UInt16)
 
     /// Appends the frame with its prefix.
     package func encode(into writer: inout ByteWriter) {
@@ -102,6 +110,9 @@ package enum HandshakeFrame: Equatable, Sendable {
         case .padding:
             writer.write(UInt8(6))
             writer.writeRaw([UInt8](repeating: 0, count: HandshakeFrame.limit - 1))
+        case .level(let level):
+            writer.write(UInt8(7))
+            writer.write(level)
         }
         let length = writer.count - start - HandshakeFrame.prefixBytes
         writer.bytes[start] = UInt8(truncatingIfNeeded: length)
@@ -157,6 +168,7 @@ package enum HandshakeFrame: Equatable, Sendable {
         case 6:
             _ = try reader.readRaw(count: HandshakeFrame.limit - 1)
             self = .padding
+        case 7: self = .level(try reader.read(UInt16.self))
         case let other: throw .unknown(field: "handshake frame", value: UInt64(other))
         }
         // The hello of another version may be longer. Accept it here, so that it can be refused because of its version.

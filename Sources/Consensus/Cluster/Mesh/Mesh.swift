@@ -494,6 +494,7 @@ package final class Mesh: @unchecked Sendable {
 
     func makeHello() -> Hello? {
         guard let nonce = try? SecureRandom.bytes(count: Hello.nonceBytes) else { return nil }
+        let levelBit: UInt64 = identity.featureLevel == nil ? 0 : Hello.tellsLevel
         return Hello(
             protocolVersion: identity.protocolVersion,
             cluster: identity.clusterName,
@@ -501,7 +502,8 @@ package final class Mesh: @unchecked Sendable {
             node: identity.node,
             incarnation: identity.incarnation,
             features: identity.features | (witness == nil ? 0 : WatermarkFrame.feature)
-                | (inquiresFrom == nil ? 0 : Mesh.inquiring) | (settings.detourAfter == nil ? 0 : DetourFrame.feature),
+                | (inquiresFrom == nil ? 0 : Mesh.inquiring) | (settings.detourAfter == nil ? 0 : DetourFrame.feature)
+                | levelBit,
             nonce: nonce
         )
     }

@@ -173,11 +173,11 @@ final class MeshLink: ByteStreamHandler {
             peerHello = [UInt8](bytes)
             if role == .acceptor { requests = hello.features & (DetourFrame.tunnelled | DetourFrame.padded) }
             if let why = mesh.objection(to: hello, on: self) { return refuse(why) }
-            if role == .acceptor {
-                sendHello()
-            } else {
-                sendProof()
+            if role == .acceptor { sendHello() }
+            if let level = mesh.identity.featureLevel, hello.features & Hello.tellsLevel != 0, state != .ended {
+                sendNow(HandshakeFrame.level(level).encoded())
             }
+            if role == .dialler, state != .ended { sendProof() }
             if state == .awaitingHello { state = .awaitingProof }
         case (.awaitingProof, .proof(let code)):
             guard accepts(proof: code) else {
@@ -205,6 +205,7 @@ final class MeshLink: ByteStreamHandler {
         where witness != nil && state == (role == .dialler ? .awaitingProof : .awaitingReady):
             knownWatermark = watermark
         case (.awaitingProof, .padding) where isPadded: break
+        case (.awaitingProof, .level(let level)): peer?.featureLevel = level
         default: refuse("a handshake message out of order")
         }
     }

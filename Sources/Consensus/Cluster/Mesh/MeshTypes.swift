@@ -10,8 +10,7 @@ package struct MeshIdentity: Sendable {
     /// The identity in the node's data directory.
     package var node: NodeID
     /// Increases with every start of the node. The upper half counts the starts, and the lower half is random, so that
-    /// two processes started from clones of one directory differ. Versions up to feature level 2 send only the count,
-    /// in the lower half.
+    /// two processes started from clones of one directory differ.
     package var incarnation: UInt64
     /// The secret that all nodes of the cluster share. It is never sent.
     package var secret: [UInt8]
@@ -19,6 +18,8 @@ package struct MeshIdentity: Sendable {
     package var secondarySecret: [UInt8]
     /// Bits of optional features, which are sent to the peer.
     package var features: UInt64
+    /// The highest feature level that the node supports and its file allows. With nil, it tells none.
+    package var featureLevel: UInt16?
     package var protocolVersion: UInt16
 
     package init(
@@ -29,6 +30,7 @@ package struct MeshIdentity: Sendable {
         secret: [UInt8],
         secondarySecret: [UInt8] = [],
         features: UInt64 = 0,
+        featureLevel: UInt16? = nil,
         protocolVersion: UInt16 = PeerFrame.version
     ) {
         self.clusterName = clusterName
@@ -38,6 +40,7 @@ package struct MeshIdentity: Sendable {
         self.secret = secret
         self.secondarySecret = secondarySecret
         self.features = features
+        self.featureLevel = featureLevel
         self.protocolVersion = protocolVersion
     }
 }

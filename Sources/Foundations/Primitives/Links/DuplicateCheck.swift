@@ -5,8 +5,7 @@ package struct DuplicateCheck: Sendable {
     package struct Process: Equatable, Sendable {
         package var name: String
         package var node: NodeID
-        /// The upper half counts the node's starts, and the lower half is random. Versions up to feature level 2 send
-        /// only the count, in the lower half.
+        /// The upper half counts the node's starts, and the lower half is random.
         package var incarnation: UInt64
         /// The process is not participating yet. It is admitted once all nodes have accepted it.
         package var isAsking: Bool

@@ -61,6 +61,7 @@ package struct RestoredCluster: Sendable {
         partitions: Int,
         keyPartitions: Int,
         replicationFactor: Int,
+        featureLevel: UInt16,
         time: Timestamp
     ) {
         let replicas = Array(repeating: [node.id], count: partitions + keyPartitions)
@@ -73,7 +74,7 @@ package struct RestoredCluster: Sendable {
             placement: PlacementTable(version: 1, replicas: replicas)
         )
         _ = control.apply(first)
-        _ = control.apply(.setFeatureLevel(FeatureLevel.newest))
+        _ = control.apply(.setFeatureLevel(featureLevel))
         let row = ClusterRecords.Change.Row(name: Takeover.name, value: Takeover().encoded)
         _ = control.apply(.write(ClusterRecords.Change(revision: 0, rows: [row])))
         self.control = control

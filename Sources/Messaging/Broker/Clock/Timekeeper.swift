@@ -53,11 +53,8 @@ final class Timekeeper {
     /// The shard is idle and postpones its next tick, which must not be mistaken for a paused process.
     func expectPause(_ pause: Interval) { expectedPause = pause }
 
-    /// An owner serves once the cluster's time is known, or 2 s after its start. Below the feature level that has
-    /// pulses, owners use their own clocks.
-    var knowsTime: Bool {
-        clock.lead != nil || context.now - context.begunAt > .seconds(2) || context.control.isFounded && !sendsPulses
-    }
+    /// An owner serves once the cluster's time is known, or 2 s after its start.
+    var knowsTime: Bool { clock.lead != nil || context.now - context.begunAt > .seconds(2) }
 
     /// Call it before an owner serves: its log can decide between two clocks.
     func compare(with owner: Owner) {
@@ -67,10 +64,9 @@ final class Timekeeper {
 
     // MARK: Pulses
 
-    private var sendsPulses: Bool { context.control.featureLevel >= FeatureLevel.pulses }
-    private var isCatchingUp: Bool {
-        context.absence.isHolding && context.featureLevel >= FeatureLevel.suspendedWaiters
-    }
+    /// The cluster's time is that of a majority of the members, so these must be known.
+    private var sendsPulses: Bool { context.control.isFounded }
+    private var isCatchingUp: Bool { context.absence.isHolding }
 
     func tick() {
         if exchange(&wasCatchingUp, with: isCatchingUp) != isCatchingUp { broadcastPulse() }
@@ -101,8 +97,8 @@ final class Timekeeper {
             echo: asks ? .zero : peer.pulse?.sent ?? .zero,
             held: peer.pulse.map { context.now - $0.at } ?? .zero,
             hasDiskSpace: context.disk != .full,
-            isShortOfMemory: context.control.featureLevel >= FeatureLevel.memoryReports && context.isShortOfMemory,
-            hasLossyLinks: context.featureLevel >= FeatureLevel.lossyLinks && context.peers.hasLossyLinks,
+            isShortOfMemory: context.isShortOfMemory,
+            hasLossyLinks: context.peers.hasLossyLinks,
             isCatchingUp: isCatchingUp
         )
         context.output.peers.append(Envelope(peer.id, .pulse(pulse)))

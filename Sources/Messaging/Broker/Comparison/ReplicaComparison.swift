@@ -69,7 +69,7 @@ package final class ReplicaComparison {
     /// to be damaged.
     func tick() -> [Replica] {
         let damaged = context.replicas.all.filter { findsDamage(in: $0) }
-        guard context.control.featureLevel >= FeatureLevel.replicaComparison else { return damaged }
+        guard context.control.isFounded, !context.hasOldLevel else { return damaged }
         var due: [Replica] = []
         var free = ReplicaComparison.maxConcurrent
         for replica in context.replicas.all {

@@ -51,11 +51,8 @@ final class FoldKeeper {
         context = owner.context
     }
 
-    /// True if the partition has editable rooms and the cluster's feature level allows spilling, but the partition's
-    /// format does not yet.
-    var awaitsFormat: Bool {
-        context.featureLevel >= FeatureLevel.spilledFolds && owner.withState { $0.mayHaveChanges && !$0.canSpill }
-    }
+    /// True if the partition has editable rooms, but its format does not allow spilling yet.
+    var awaitsFormat: Bool { owner.withState { $0.mayHaveChanges && !$0.canSpill } }
 
     private var excess: Int { owner.withState { $0.residentFoldedBytes } - context.settings.foldedBytesPerPartition }
 

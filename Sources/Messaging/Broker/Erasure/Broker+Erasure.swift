@@ -13,7 +13,7 @@ package struct ErasureProgress: Codable, Equatable, Sendable {
     package let purged: UInt64
     /// Nil in the primary. A standby's owner has everything that the primary had committed at this time.
     package let completeUntil: Timestamp?
-    /// See `ErasureLedger.finished`. Nil below feature level 6.
+    /// See `ErasureLedger.finished`.
     package var finished: UInt64?
 }
 
@@ -59,18 +59,15 @@ extension Broker {
                 applied: applied,
                 purged: purge.purged,
                 completeUntil: copiedUntil(replica),
-                finished: finishesErasures ? owner.withState { $0.erasures.finished } : nil
+                finished: owner.withState { $0.erasures.finished }
             )
             rows.append(row)
         }
         return rows
     }
 
-    private var finishesErasures: Bool { context.featureLevel >= FeatureLevel.finishedErasures }
-
     /// Changes whenever the partitions that this shard owns may have new erasures to finish. 0 if they have none.
     package var erasureVersion: UInt64 {
-        guard finishesErasures else { return 0 }
         var version: UInt64 = 0
         for replica in context.replicas.all {
             guard let owner = replica.roomOwner, owner.isServing else { continue }

@@ -4,8 +4,7 @@ import Keys
 import Primitives
 import Rooms
 
-/// Publishes the best-effort messages of scripts and key events. `MessageForwarder` sends those for stored rooms, from
-/// feature level 5 on.
+/// Publishes the best-effort messages of scripts and key events. `MessageForwarder` sends those for stored rooms.
 ///
 /// In both cases, the reply to a script or transaction waits here until the owners of the rooms have its messages. They
 /// may be on other shards or nodes, where the client's next PUBLISH could arrive first.
@@ -134,7 +133,7 @@ struct KeyPublisher {
             context.counters.publishesRefused += 1
             return nil
         }
-        guard !context.acceptsWrites, context.featureLevel >= FeatureLevel.keyEffects, !context.hub.stores(room) else {
+        guard !context.acceptsWrites, !context.hub.stores(room) else {
             return room
         }
         // The script was accepted before a hand-over began, after which the hub refuses clients' messages.

@@ -29,7 +29,7 @@ package struct BrokerStatus: Sendable {
         package var isFaulty: Bool
         /// The disks of all reachable nodes with a replica are full.
         package var lacksDiskSpace: Bool
-        /// The number of up-to-date replicas that are missing. Nil below feature level 3.
+        /// The number of up-to-date replicas that are missing. Nil until the members are known.
         package var missingCopies: Int?
         /// Nil unless this node is the owner.
         package var load: PartitionLoad?

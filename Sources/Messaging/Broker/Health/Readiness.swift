@@ -68,7 +68,7 @@ package struct Readiness {
         else {
             return false
         }
-        return purge.isDue || replica.receiver.isReceiving && context.featureLevel >= FeatureLevel.edits
+        return purge.isDue || replica.receiver.isReceiving
     }
 
     private mutating func judgeReplay(_ context: ShardContext) {

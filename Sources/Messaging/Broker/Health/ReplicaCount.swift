@@ -17,8 +17,8 @@ final class ReplicaCount {
         rows = Array(repeating: nil, count: context.settings.allPartitions + 1)
     }
 
-    /// Peers understand the numbers from feature level 3 on.
-    private var isCounted: Bool { context.control.featureLevel >= FeatureLevel.replicaCounts }
+    /// The wanted numbers depend on the members.
+    private var isCounted: Bool { context.control.isFounded }
 
     // MARK: Leaders
 
@@ -77,8 +77,8 @@ final class ReplicaCount {
         }
     }
 
-    /// The number of replicas that a partition lacks: all of them if it has no reachable owner. Nil below feature level
-    /// 3, at which nobody counts.
+    /// The number of replicas that a partition lacks: all of them if it has no reachable owner. Nil until the members
+    /// are known.
     func missing(of relay: Relay) -> Int? {
         let group = GroupID(partition: relay.partition)
         return missing(of: group, term: relay.owner == nil || relay.isOwnerSilent ? nil : relay.ownerTerm)

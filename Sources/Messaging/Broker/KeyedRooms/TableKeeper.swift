@@ -42,7 +42,7 @@ final class TableKeeper {
     }
 
     func maySweepClients(_ rollCall: RollCall) -> Bool {
-        clientRows != nil && context.featureLevel >= FeatureLevel.rollCalls && rollCall.coversAllMembers
+        clientRows != nil && rollCall.coversAllMembers
     }
 
     /// The ownership has ended.

@@ -122,7 +122,7 @@ final class KeyAccess {
     }
 
     /// Starts or stops reporting changed keys to this shard's clients (`keysChanged`). No change that happens after a
-    /// subsequent read is missed. Requires feature level 2.
+    /// subsequent read is missed.
     func trackKeys(_ isOn: Bool) {
         for number in 0..<context.settings.keyPartitions {
             let partition = partition(ofKeys: number)

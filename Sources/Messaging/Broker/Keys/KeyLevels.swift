@@ -22,7 +22,7 @@ struct KeyLevels {
     /// The level of the keys that the owner answers from.
     var applied: UInt16 { owner.withKeys { $0.keyspace.level } }
     /// The level that the cluster has agreed on, as far as this version knows it.
-    private var agreed: UInt16 { min(context.control.featureLevel, KeyCommands.all.newestLevel) }
+    private var agreed: UInt16 { min(context.featureLevel, KeyCommands.all.newestLevel) }
     var isAgreed: Bool { applied >= agreed }
 
     /// The level under which the next command will be applied.

@@ -219,7 +219,7 @@ final class KeyOwner: Owner {
     override func isWellFormed(_ command: ArraySlice<UInt8>) -> Bool { command.withUnsafeBytes(KeyBatch.isWellFormed) }
 
     override func take(_ message: PublishStream) {
-        // Below feature level 6, relays do not report their runs.
+        // A relay's id names its run, as its answer to the roll call does.
         if let node = streams.node(of: message.relay) { note(message.relay.run, of: node) }
         guard levels.admit(message) else { return }
         // While no relay was known, no housekeeping entries were written. The pause must not look like a clock that
@@ -340,8 +340,7 @@ final class KeyOwner: Owner {
     override func serveReads(_ answers: [ReadState]) { reads.serve(answers) }
 
     private func notingFlushes(_ effects: [KeyPartition.Effect]) -> [KeyPartition.Effect] {
-        effects.count > 1 && context.control.featureLevel >= FeatureLevel.scriptAudit
-            ? ScriptNote.notingFlushes(effects) : effects
+        effects.count > 1 ? ScriptNote.notingFlushes(effects) : effects
     }
 
     private func report(_ effects: [KeyPartition.Effect]) {

@@ -84,7 +84,7 @@ final class KeyRelay: Relay {
     /// While the partition takes no writes, changes are merged here instead of piling up in the stream.
     private func reportSubscribers() {
         guard subscribers.hasNews, owner != nil, isStreamEmpty || movingQueue != nil, context.acceptsWrites,
-            context.featureLevel >= FeatureLevel.scriptSubscribers, !context.lacksDiskSpace(partition)
+            !context.lacksDiskSpace(partition)
         else { return }
         for changes in subscribers.takeReports() {
             var batch = KeyBatch(kind: .subscribers)
@@ -195,7 +195,7 @@ final class KeyRelay: Relay {
         guard let (token, hub, _) = decide(sequence) else { return }
         if case .unknown = outcome, fetchesParts {
             let name = LongReplies.Name(relay: id, isRead: false, number: sequence)
-            return ask(.part(LongReplyParts(name, featureLevel: context.control.featureLevel), hub: hub, token))
+            return ask(.part(LongReplyParts(name), hub: hub, token))
         }
         context.answer(token, .success(outcome), to: hub)
     }
@@ -248,7 +248,7 @@ final class KeyRelay: Relay {
         switch (question, reply.status) {
         case (.read(let batch, let hub, let token), .ok(.unknown)) where fetchesParts:
             let name = LongReplies.Name(relay: id, isRead: true, number: reply.token)
-            ask(.part(LongReplyParts(name, read: batch, featureLevel: context.control.featureLevel), hub: hub, token))
+            ask(.part(LongReplyParts(name, read: batch), hub: hub, token))
         case (.read(_, let hub, let token), .ok(let outcome)): context.answer(token, .success(outcome), to: hub)
         case (.read(_, let hub, let token), _): context.answer(token, .failure(.busy), to: hub)
         case (.part(let parts, let hub, let token), .ok(.replied(let bytes))):
@@ -276,9 +276,7 @@ final class KeyRelay: Relay {
     }
 
     /// True if an outcome that is unknown here may still be known to the owner.
-    private var fetchesParts: Bool {
-        context.control.featureLevel >= FeatureLevel.largeCommands && owner != context.settings.node
-    }
+    private var fetchesParts: Bool { owner != context.settings.node }
 
     // MARK: Clients that cache keys
 

@@ -18,9 +18,9 @@ struct LongReplies {
         var usedAt: Instant
     }
 
-    /// The length of each part but the last, which is shorter.
+    /// The length of the parts without a size, which version 0.6.0 asks for until it has read the control log.
     static let partBytes = 8 << 20
-    /// The same for *sized* parts, which end with the length of all replies. Since feature level 3.
+    /// The length of each part but the last, which is shorter. Each ends with the length of all replies.
     static let sizedPartBytes = 1 << 20
     /// Longer replies to a read come in sized parts. Those to a write only do if they must, because they are lost with
     /// their owner.
@@ -39,8 +39,7 @@ struct LongReplies {
 
     /// Takes the replies that have to be fetched out of the results for another node.
     mutating func fit(_ message: inout KeyResults, for node: NodeID, _ context: ShardContext) {
-        let sheds = context.control.featureLevel >= FeatureLevel.linkShedding
-        let waiting = sheds ? context.links.bytesWaiting(for: node) : 0
+        let waiting = context.links.bytesWaiting(for: node)
         for (row, result) in message.results.enumerated() {
             let isDeferred = context.settings.link.defersReply(bytes: result.outcome.byteCount, behind: waiting)
             guard isDeferred || !result.outcome.fitsFrame else { continue }
@@ -55,8 +54,7 @@ struct LongReplies {
         -> KeyOutcome
     {
         guard outcome.byteCount > LongReplies.wholeReadBytes else { return outcome }
-        let hasSizedParts = context.control.featureLevel >= FeatureLevel.sizedReplyParts
-        if outcome.fitsFrame, !hasSizedParts || read.batch.first != KeyBatch.Kind.commands.rawValue { return outcome }
+        if outcome.fitsFrame, read.batch.first != KeyBatch.Kind.commands.rawValue { return outcome }
         if keep(outcome, as: Name(relay: read.relay, isRead: true, number: token), context) { return .unknown }
         if outcome.fitsFrame { return outcome }
         let batch = read.batch.withUnsafeBytes { try? KeyBatch(decoding: $0) }
@@ -64,13 +62,11 @@ struct LongReplies {
         return .replied(LongReplies.errors(batch?.items.count ?? 0, text))
     }
 
-    /// Returns false if relays cannot fetch parts yet, or the memory limit is reached. A relay that repeats its read
-    /// gets the first replies, because it may have some parts of them already. Replies that could also be sent whole
-    /// leave half of the capacity to those that cannot.
+    /// Returns false if the memory limit is reached. A relay that repeats its read gets the first replies, because it
+    /// may have some parts of them already. Replies that could also be sent whole leave half of the capacity to those
+    /// that cannot.
     private mutating func keep(_ outcome: KeyOutcome, as name: Name, _ context: ShardContext) -> Bool {
-        guard context.control.featureLevel >= FeatureLevel.largeCommands, case .replied(let bytes) = outcome else {
-            return false
-        }
+        guard case .replied(let bytes) = outcome else { return false }
         if rows[name] != nil {
             rows[name]!.usedAt = context.now
             return true
@@ -116,17 +112,15 @@ final class LongReplyParts {
     let name: LongReplies.Name
     /// The read, which another owner can repeat. Nil for a batch in the log, whose replies are lost with their owner.
     let read: ArraySlice<UInt8>?
-    private let isSized: Bool
     private(set) var bytes: [UInt8] = []
 
-    init(_ name: LongReplies.Name, read: ArraySlice<UInt8>? = nil, featureLevel: UInt16) {
+    init(_ name: LongReplies.Name, read: ArraySlice<UInt8>? = nil) {
         self.name = name
         self.read = read
-        isSized = featureLevel >= FeatureLevel.sizedReplyParts
     }
 
     /// The batch that asks for the next part.
-    var request: ArraySlice<UInt8> { batch([UInt64(bytes.count)] + (isSized ? [1] : [])) }
+    var request: ArraySlice<UInt8> { batch([UInt64(bytes.count), 1]) }
     /// The batch that lets the owner forget the replies.
     var release: ArraySlice<UInt8> { batch([]) }
 
@@ -136,10 +130,6 @@ final class LongReplyParts {
 
     /// Returns true if this was the last part.
     func add(_ part: [UInt8]) -> Bool {
-        guard isSized else {
-            bytes += part
-            return part.count < LongReplies.partBytes
-        }
         let total = part.suffix(8).reversed().reduce(0) { $0 << 8 | UInt64($1) }
         // Otherwise, all parts so far would be copied again and again.
         bytes.reserveCapacity(min(Int(clamping: total), LongReplies.byteLimit))

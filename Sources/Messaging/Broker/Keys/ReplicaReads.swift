@@ -64,7 +64,7 @@ final class ReplicaReads {
     /// Gives access to the keys of this node's replica, which has a `KeyOwner` even while it is a follower. Nil while
     /// this node has no replica that may answer.
     private var keys: KeyOwner? {
-        guard context.featureLevel >= FeatureLevel.replicaReads, context.acceptsWrites, context.now >= pausedUntil,
+        guard context.acceptsWrites, context.now >= pausedUntil,
             let owner = relay.owner, owner != context.settings.node,
             let replica = context.replicas[GroupID(partition: relay.partition)], !replica.isFaulty
         else { return nil }

@@ -14,7 +14,6 @@ struct WaiterSuspension {
     /// Suspends and resumes commands as needed, through the owner's next log entry. Returns true while any commands are
     /// suspended or about to be, so that the owner calls again soon.
     func update() -> Bool {
-        guard context.featureLevel >= FeatureLevel.suspendedWaiters else { return false }
         let absent: [NodeID] = context.peers.filter { !$0.isUp || $0.isSuspected }.map(\.id)
         let away = absent.isEmpty ? [] : relays(suspended: false).filter { absent.contains($0.node) }
         for row in away { owner.gather { $0.setSuspended(true, relay: row.relay) } }

@@ -39,12 +39,12 @@ final class ControlCatchUp {
     func tick() {
         confirmations.tick()
         guard let replica = context.replicas.control else { return }
-        if !knowsCluster, hasLearnedCluster(replica) {
+        if !knowsCluster, !context.hasOldLevel, hasLearnedCluster(replica) {
             knowsCluster = true
             context.postToAllShards(.clusterIsKnown)
         }
         guard let survey else { return }
-        if isAnswered(survey, replica) {
+        if isAnswered(survey) {
             self.survey = nil
             context.postToAllShards(.recordsAreCurrent(asOf: survey.begunAt))
         } else if context.now - survey.begunAt > context.settings.catchUpTimeout {
@@ -98,19 +98,14 @@ final class ControlCatchUp {
     }
 
     /// Whether a majority, counting this node, has answered, and this node has the newest revision among the answers.
-    private func isAnswered(_ survey: Survey, _ replica: Replica) -> Bool {
-        guard context.featureLevel >= FeatureLevel.recordQueries else {
-            // Below this feature level, nodes cannot be asked for their revisions. Instead, wait for the interval
-            // `suspectAfter`, which gives the control leader time to send what this node has missed.
-            return context.now - survey.begunAt >= context.settings.suspectAfter && hasLeadersLog(replica)
-        }
+    private func isAnswered(_ survey: Survey) -> Bool {
         let members = context.control.members
         let answers = members.count { $0.id == context.settings.node || survey.answered.contains($0.id) }
         return answers > members.count / 2 && context.control.records.revision >= survey.newest
     }
 
     private func ask(_ nodes: [NodeID], in survey: Survey) {
-        guard context.now >= nextAsk, context.featureLevel >= FeatureLevel.recordQueries else { return }
+        guard context.now >= nextAsk else { return }
         nextAsk = context.now + ControlCatchUp.askInterval
         for node in nodes where context.isReachable(node) {
             context.send(.recordsQuery(token: survey.token), to: node)

@@ -5,10 +5,6 @@ import Primitives
 package struct RecordSpread: Equatable, Sendable {
     /// The names of the members that may not have applied the change.
     package var unreached: [String]
-    /// Whether `unreached` is known to be complete, so that all other members have the change. Below feature level 6,
-    /// members cannot be asked, and `unreached` lists only those that are down or suspected. Any other peer may lack
-    /// the change too, so the list is then known to be complete only if it already names every peer.
-    package var isListComplete: Bool
 }
 
 /// Polls the other members until they have applied a change of the `ClusterRecords`, such as a revocation. It runs on
@@ -32,15 +28,9 @@ final class RecordConfirmations {
 
     init(_ context: ShardContext) { self.context = context }
 
-    /// Calls `done` once every reachable member has applied `revision` of the records, or after `timeout`. Below
-    /// feature level 6, it calls `done` at once.
+    /// Calls `done` once every reachable member has applied `revision` of the records, or after `timeout`.
     func begin(revision: UInt64, _ done: @escaping (RecordSpread) -> Void) {
         let own = context.settings.node
-        guard context.featureLevel >= FeatureLevel.recordQueries else {
-            let others = context.control.members.filter { $0.id != own }
-            let away = others.filter { context.peers[$0.id].map { !$0.isUp || $0.isSuspected } != false }
-            return done(RecordSpread(unreached: away.map(\.name).sorted(), isListComplete: away.count == others.count))
-        }
         let deadline = context.now + RecordConfirmations.timeout
         waits.append(Wait(revision: revision, deadline: deadline, confirmed: [own], done: done))
         nextAsk = context.now
@@ -71,7 +61,7 @@ final class RecordConfirmations {
             if context.now < wait.deadline, lacking.contains(where: { context.isReachable($0.id) }) {
                 waits.append(wait)
             } else {
-                wait.done(RecordSpread(unreached: lacking.map(\.name).sorted(), isListComplete: true))
+                wait.done(RecordSpread(unreached: lacking.map(\.name).sorted()))
             }
         }
     }

@@ -1,8 +1,7 @@
 import PeerProtocol
 import Primitives
 
-/// What a node says about itself in the handshake of each link. It fits into a field of 64 bits that versions at
-/// feature level 2 and below leave at 0, and ignore.
+/// What a node says about itself in the handshake of each link. All but `toldLevel` fits into a field of 64 bits.
 package struct Introduction: Equatable, Sendable {
     package enum Standing: UInt8, Sendable {
         /// The node runs a version that does not report this.
@@ -22,8 +21,10 @@ package struct Introduction: Equatable, Sendable {
     package var isAsking: Bool
     /// 48 bits of the cluster's id, or 0 if the node knows none.
     package var cluster: UInt64
-    /// The node gossips, and supports and allows `FeatureLevel.introducedLevels`. There is no room for a number.
-    package var vouchesForLevel = false
+    /// The node supports and allows `FeatureLevel.introducedLevels`. Version 0.6.0 says so only if it gossips.
+    package var vouchesForLevel = true
+    /// The highest feature level that the node supports and allows. Nil from versions before 0.7.0.
+    package var toldLevel: UInt16?
 
     package init(standing: Standing, isAsking: Bool = false, cluster: ClusterID? = nil) {
         self.standing = standing
@@ -35,7 +36,8 @@ package struct Introduction: Equatable, Sendable {
     /// The mesh uses the bits in between.
     private static let levelBit: UInt64 = 1 << 14
 
-    package init(bits: UInt64) {
+    package init(bits: UInt64, toldLevel: UInt16? = nil) {
+        self.toldLevel = toldLevel
         standing = Standing(rawValue: UInt8(truncatingIfNeeded: bits)) ?? .unknown
         isAsking = bits & Introduction.askingBit != 0
         vouchesForLevel = bits & Introduction.levelBit != 0
@@ -224,9 +226,14 @@ package struct ClusterSearch: Sendable {
         }
     }
 
-    /// The feature levels that the nodes met so far support at least, as far as they have said so.
-    package var featureLevels: [NodeID: UInt16] {
-        met.compactMapValues { $0.introduction.vouchesForLevel ? FeatureLevel.introducedLevels : nil }
+    /// The highest feature level that all other founders support and allow. Nil if there are none.
+    package var levelOfFounders: UInt16? {
+        otherFounders.values.map { $0.introduction.toldLevel ?? FeatureLevel.introducedLevels }.min()
+    }
+
+    /// A node that asks to join is not a founder. It is admitted once the cluster exists.
+    private var otherFounders: [NodeID: Met] {
+        met.filter { listed.contains($0.value.name) && $0.value.introduction.standing != .joining }
     }
 
     private func isMoveUndisputed(at now: Instant) -> Bool {
@@ -237,17 +244,14 @@ package struct ClusterSearch: Sendable {
     private var founding: Step {
         let missing = listed.filter { name in !met.values.contains { $0.name == name } }
         guard missing.isEmpty else { return .wait(missing.sorted()) }
-        // A node that asks to join is not a founder. It is admitted once the cluster exists.
         var founders = [own.name: own.node]
-        for (node, other) in met where listed.contains(other.name) && other.introduction.standing != .joining {
-            founders[other.name] = node
-        }
+        for (node, other) in otherFounders { founders[other.name] = node }
         return .found(founders)
     }
 
     // MARK: Refusal messages
 
-    /// Part of every refusal that tells a node to join. Versions at feature level 2 and below write it, too.
+    /// Part of every refusal that tells a node to join.
     package static let advice = "start it with --join"
 
     private static let differentClusters = "belong to different clusters"

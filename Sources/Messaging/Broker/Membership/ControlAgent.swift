@@ -41,7 +41,6 @@ final class ControlAgent {
             memberships,
             leaderships,
             seen: seen,
-            levelRise: levelRise,
             regionPeer: regionPeer
         )
         controlLeader = leader
@@ -57,7 +56,7 @@ final class ControlAgent {
     /// The part of `tick` that forms a new cluster. It runs more often then, because clients are waiting.
     func tickAgreement() {
         levelRise.tick()
-        if !levelRise.delaysAgreement { reportSettings() }
+        reportSettings()
         controlLeader?.tick()
     }
 
@@ -75,8 +74,7 @@ final class ControlAgent {
     /// Tells each new control leader what this node's file says, and once more over each new link and at each new
     /// level.
     private func reportSettings() {
-        guard context.control.featureLevel >= FeatureLevel.sharedSettings, let replica = context.replicas.control,
-            let leader = replica.raft.leader,
+        guard context.control.isFounded, let replica = context.replicas.control, let leader = replica.raft.leader,
             let peer = context.peers.first(where: { $0.id == leader && $0.isUp })
         else { return }
         let term = replica.raft.term
@@ -89,10 +87,6 @@ final class ControlAgent {
 
     func submit(_ request: ControlRequest, token: UInt64) {
         guard let replica = context.replicas.control else { return }
-        if case .region = request, context.featureLevel < FeatureLevel.standby {
-            let reply = ControlReply.refused("all nodes need a newer version first (feature level 4)")
-            return context.output.controlReplies.append((token, reply))
-        }
         guard replica.raft.role != .leader else {
             context.output.controlReplies.append((token, decide(request)))
             return

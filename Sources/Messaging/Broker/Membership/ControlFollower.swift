@@ -110,6 +110,13 @@ final class ControlFollower {
             context.output.decisions.append(.end(.control, index: 0, reason: reason))
             return
         }
+        if hasJoinedOldCluster {
+            let reason =
+                "the cluster runs at feature level \(context.control.featureLevel), and this program needs "
+                + "\(FeatureLevel.oldestServed): upgrade the cluster first, and `vencejo forget` this node"
+            context.output.decisions.append(.end(.control, index: 0, reason: reason))
+            return
+        }
         if let cluster = context.control.cluster, cluster != knownCluster {
             knownCluster = cluster
             context.output.decisions.append(.cluster(cluster))
@@ -124,6 +131,12 @@ final class ControlFollower {
         context.output.decisions.append(.records(context.control.records))
         if let agreed = context.control.agreed { context.output.decisions.append(.agreed(agreed)) }
         install()
+    }
+
+    /// The members' versions need not show it: a member that is down, or the other region, may hold the level back.
+    private var hasJoinedOldCluster: Bool {
+        context.settings.isJoining && !context.settings.isEstablished && context.hasOldLevel
+            && context.control.agreed != nil && context.control.member(context.settings.node) != nil
     }
 
     /// Takes the control state from the control group's shard.
@@ -147,17 +160,13 @@ final class ControlFollower {
             $0.revision < $1.revision
         }
         let shared = context.isAlone ? context.own : newest?.settings ?? context.own
-        if shared != context.shared {
-            context.shared = shared
-            for relay in context.relays.all { relay.settingsChanged() }
-            for replica in context.replicas.all {
-                replica.roomOwner?.withState { $0.expectedNamespaces = shared.namespaces }
-            }
-            context.hub.follow(shared.namespaces)
-        } else if !shared.namespaces.hasEditableRooms {
-            // Otherwise owners may have waited for the feature level.
-            return
+        guard shared != context.shared else { return }
+        context.shared = shared
+        for relay in context.relays.all { relay.settingsChanged() }
+        for replica in context.replicas.all {
+            replica.roomOwner?.withState { $0.expectedNamespaces = shared.namespaces }
         }
+        context.hub.follow(shared.namespaces)
         for replica in context.replicas.all where replica.isServing { replica.owner?.settingsChanged() }
     }
 

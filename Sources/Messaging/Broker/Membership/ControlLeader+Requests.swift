@@ -77,11 +77,8 @@ extension ControlLeader {
                     "this cluster is a standby: write to the primary\(address.isEmpty ? "" : " at ")\(address)"
                 )
             }
-            guard control.featureLevel >= FeatureLevel.clusterRecords else {
-                return .refused("all nodes need a newer version first (feature level 2)")
-            }
             guard change.revision == control.records.revision else { return .outdated }
-            if let reason = control.records.refusal(of: change, at: control.featureLevel) { return .refused(reason) }
+            if let reason = control.records.refusal(of: change) { return .refused(reason) }
             return propose(.write(change)) ? .accepted : .outdated
         }
     }

@@ -16,7 +16,6 @@ final class ControlLeader {
     private let memberships: MembershipChanges
     private let leaderships: LeadershipTransfers
     private let seen: NodesSeen
-    private let levelRise: LevelRise
     private let regionPeer: RegionPeer
 
     /// Members that are unreachable, and since when.
@@ -27,7 +26,7 @@ final class ControlLeader {
     private var reports: [NodeID: (settings: SharedSettings, link: Instant?)] = [:]
     /// The feature level at which `reported` was last counted.
     private var countedLevel = FeatureLevel.initial
-    private var levelChangedAt: Instant
+    private let electedAt: Instant
     /// The members and then the voters of the last tally, if it changed nothing and no settings have been reported
     /// since.
     private var counted: [NodeID] = []
@@ -45,7 +44,6 @@ final class ControlLeader {
         _ memberships: MembershipChanges,
         _ leaderships: LeadershipTransfers,
         seen: NodesSeen,
-        levelRise: LevelRise,
         regionPeer: RegionPeer
     ) {
         region = RegionLeader(context, replica, peer: regionPeer)
@@ -54,9 +52,8 @@ final class ControlLeader {
         self.memberships = memberships
         self.leaderships = leaderships
         self.seen = seen
-        self.levelRise = levelRise
         self.regionPeer = regionPeer
-        levelChangedAt = context.now
+        electedAt = context.now
         // A node that has just started knows only its own clock, which may be ahead.
         nextRemoval = context.now + ControlLeader.removalInterval
     }
@@ -98,6 +95,12 @@ final class ControlLeader {
     func tick() {
         guard isIdle else { return }
         noteAway()
+        // A new cluster records the level of its founders. One with old data rises without asking its members, because
+        // nodes with such data link to no earlier version.
+        if control.featureLevel < context.featureLevel {
+            propose(.setFeatureLevel(context.featureLevel))
+            return
+        }
         // The only member follows its own file. With a second one, it would fall back to older agreed settings, such as
         // those of a backup.
         if control.members.count == 1, raiseFeatureLevel() || agreeOnSettings() { return }
@@ -153,7 +156,8 @@ final class ControlLeader {
             else { continue }
             let level = seen.featureLevel(of: node.id)
             guard level >= control.featureLevel else {
-                refuse(node, .featureLevel(level, cluster: control.featureLevel))
+                // A node announces no level until it has seen the versions of the members.
+                if level > 0 { refuse(node, .featureLevel(level, cluster: control.featureLevel)) }
                 continue
             }
             guard let other = control.member(named: node.name) else {
@@ -179,9 +183,7 @@ final class ControlLeader {
 
     /// Raises the feature level by one if every member supports the next level, and the other region is ready for it.
     private func raiseFeatureLevel() -> Bool {
-        guard control.featureLevel < seen.supportedLevel(in: context), regionPeer.levelHold == nil,
-            !levelRise.awaitsStandby
-        else { return false }
+        guard control.featureLevel < seen.supportedLevel(in: context), regionPeer.levelHold == nil else { return false }
         return propose(.setFeatureLevel(control.featureLevel + 1))
     }
 
@@ -204,9 +206,10 @@ final class ControlLeader {
 
     // MARK: Settings
 
-    /// How long members have to say what is in their files before the first agreement. Some may first wait in vain
-    /// for a higher level.
-    private static let timeout = LevelRise.timeout + .seconds(1)
+    /// How long members have to say what is in their files before the first agreement.
+    private static let reportTimeout = Interval.seconds(5)
+    /// How long the first agreement waits for gossip, which brings the members' ports and weights.
+    private static let gossipTimeout = Interval.seconds(1)
 
     func ownSettingsChanged() { counted = [] }
 
@@ -219,20 +222,14 @@ final class ControlLeader {
     /// nothing, and a new file takes effect once, when most nodes have it.
     private func agreeOnSettings() -> Bool {
         let members = control.members.map(\.id)
-        if countedLevel != context.featureLevel {
-            (countedLevel, levelChangedAt, counted) = (context.featureLevel, now, [])
-        }
+        if countedLevel != context.featureLevel { (countedLevel, counted) = (context.featureLevel, []) }
         let voters = members.filter(hasCurrentReport)
-        guard control.featureLevel >= FeatureLevel.sharedSettings, !levelRise.delaysAgreement,
-            counted != members + voters
-        else { return false }
+        guard counted != members + voters else { return false }
         reports = reports.filter { members.contains($0.key) }
         var reported = reports.filter { voters.contains($0.key) }.mapValues(\.settings)
         let own = context.own.limited(to: countedLevel)
         reported[settings.node] = own
-        if control.agreed == nil, now - levelChangedAt < ControlLeader.timeout,
-            !members.allSatisfy({ reported[$0] != nil || !context.isReachable($0) })
-        {
+        if control.agreed == nil, members.contains(where: { isAwaited($0, hasReported: reported[$0] != nil) }) {
             return false
         }
         let before = control.agreed?.settings ?? own
@@ -242,6 +239,14 @@ final class ControlLeader {
             return false
         }
         return propose(.agree(agreed, weighted: control.agreed == nil ? membersWithOtherWeights : []))
+    }
+
+    /// Whether the first agreement has to wait for this member.
+    private func isAwaited(_ node: NodeID, hasReported: Bool) -> Bool {
+        guard node != settings.node, context.isReachable(node) else { return false }
+        let isUnheard = settings.gossips && seen.featureLevel(of: node) == 0
+        return !hasReported && now - electedAt < ControlLeader.reportTimeout
+            || isUnheard && now - electedAt < ControlLeader.gossipTimeout
     }
 
     /// A node that has been away may have restarted with another file.

@@ -28,15 +28,10 @@ final class NodesSeen {
     private func commonLevel(in context: ShardContext, unreported: UInt16) -> UInt16 {
         var level = context.settings.wantedFeatureLevel
         for member in context.control.members where member.id != context.settings.node {
-            // A new cluster must reach its level even if a node dies while it joins.
-            let mayHavePin = provisional.contains(member.id) && context.control.agreed != nil
-            level = min(level, mayHavePin ? unreported : levels[member.id] ?? unreported)
+            level = min(level, provisional.contains(member.id) ? unreported : levels[member.id] ?? unreported)
         }
-        return max(level, context.control.featureLevel)
+        return max(level, context.featureLevel)
     }
-
-    /// Takes the levels of nodes that gossip has not reported.
-    func assume(_ assumed: [NodeID: UInt16]) { levels.merge(assumed) { reported, _ in reported } }
 
     /// Takes what gossip sees at the moment. Members that are away keep the level that they last reported.
     /// Returns true if anything has changed.

@@ -100,6 +100,6 @@ final class OverloadMonitor {
         for shard in 0..<context.settings.shards where shard != context.settings.shard {
             context.post(.overloaded(isSevere: isSevere), to: shard)
         }
-        if context.featureLevel >= FeatureLevel.priorityShedding { context.broadcast(.overloaded(isSevere: isSevere)) }
+        context.broadcast(.overloaded(isSevere: isSevere))
     }
 }

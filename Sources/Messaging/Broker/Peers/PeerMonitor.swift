@@ -86,9 +86,7 @@ final class PeerMonitor {
         return true
     }
 
-    /// Older versions do not report their own loss, so all nodes could blame themselves.
     func noteLossyLinks(to nodes: [NodeID]) {
-        guard context.featureLevel >= FeatureLevel.lossyLinks else { return }
         if !nodes.allSatisfy(context.peers.lossy.contains) {
             contestsUntil = context.now + context.settings.suspectAfter * 8
         }

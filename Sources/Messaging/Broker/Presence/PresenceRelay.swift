@@ -98,9 +98,6 @@ final class PresenceRelay {
 
     private func ask(_ query: PresenceQuery, _ requester: PresenceQuestions.Requester) {
         let settings = context.settings
-        guard context.featureLevel >= FeatureLevel.presence else {
-            return notify([requester], .failure(.featureLevel))
-        }
         guard !relay.isDegraded else { return notify([requester], .failure(.noQuorum)) }
         guard questions.requesterCount < settings.pendingFetches else { return notify([requester], .failure(.busy)) }
         questions.add(query, requester, until: context.now + settings.presenceGrace + .seconds(1))
@@ -132,8 +129,7 @@ final class PresenceRelay {
     private func flush(isTick: Bool = false) {
         let timeout = context.settings.presenceResend
         guard let call, feed != nil else {
-            guard helloAt <= context.now, relay.owner != nil, context.control.featureLevel >= FeatureLevel.presence
-            else { return }
+            guard helloAt <= context.now, relay.owner != nil, context.control.isFounded else { return }
             helloAt = context.now + timeout
             return send(.hello)
         }

@@ -72,7 +72,6 @@ final class FeedSender {
 
     private func send(_ entries: [[UInt8]], _ meter: LogMeter) -> RegionMessage.Batch {
         let isAtEnd = feed.isAtEnd
-        let namesRecords = !entries.isEmpty && owner.context.featureLevel >= FeatureLevel.orderedRecords
         let batch = RegionMessage.Batch(
             stream: stream,
             feed: id,
@@ -82,7 +81,7 @@ final class FeedSender {
             bytesLeft: UInt64(bytesLeft(meter)),
             fingerprint: isAtEnd ? owner.fingerprint : 0,
             entries: entries,
-            recordsRevision: namesRecords ? owner.context.control.records.revision : 0
+            recordsRevision: entries.isEmpty ? 0 : owner.context.control.records.revision
         )
         nextHeartbeat = owner.now + owner.context.settings.region.heartbeat
         peer.send(.batch(batch), from: owner.replica, to: node)

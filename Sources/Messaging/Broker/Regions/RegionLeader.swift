@@ -197,7 +197,6 @@ final class RegionLeader {
     }
 
     private func offer(_ records: ClusterRecords, to node: NodeID) {
-        guard context.control.featureLevel >= FeatureLevel.manyRevocations else { return send(records, nil, to: node) }
         offered = records
         peer.send(.pageDigests(revision: records.revision, records.revocations.pageDigests), from: replica, to: node)
     }
@@ -210,14 +209,8 @@ final class RegionLeader {
     func sendPatch(for leafDigests: [UInt64], ofRevision revision: UInt64, to node: NodeID) {
         guard state.isSource, let records = offered, records.revision == revision else { return }
         offered = nil
-        send(records, records.revocations.patch(for: leafDigests, limit: RegionLeader.patchBytes), to: node)
-    }
-
-    private func send(_ records: ClusterRecords, _ patch: RevocationTable.Patch?, to node: NodeID) {
-        let rows = ClusterRecords.Change(
-            revision: records.revision,
-            rows: copiedRows(of: records, hasPatch: patch != nil)
-        )
+        let patch = records.revocations.patch(for: leafDigests, limit: RegionLeader.patchBytes)
+        let rows = ClusterRecords.Change(revision: records.revision, rows: copiedRows(of: records, hasPatch: true))
         peer.send(.records(rows, patch), from: replica, to: node)
     }
 

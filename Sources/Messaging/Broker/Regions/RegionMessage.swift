@@ -61,7 +61,7 @@ package struct RegionMessage: Equatable, Sendable {
         var fingerprint: UInt64
         /// To be proposed as they are.
         var entries: [[UInt8]] = []
-        /// The revision of the primary's records when the batch was sent. 0 below feature level 6.
+        /// The revision of the primary's records when the batch was sent. 0 if it has no entries.
         var recordsRevision: UInt64 = 0
 
         var byteCount: Int { entries.reduce(0) { $0 + $1.count + 32 } }

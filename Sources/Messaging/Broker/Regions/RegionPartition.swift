@@ -73,8 +73,7 @@ final class RegionPartition {
         guard state.revision > copy.revision else { return nil }
         let isNewGeneration = copy.generation != state.generation
         if copy.mode != .active, state.role == .primary || state.role == .handingOver && isNewGeneration {
-            let mayKeepTail = owner.context.featureLevel >= FeatureLevel.keptTails
-            if isNewGeneration, mayKeepTail, hasUnsavedTail(copy), copy.keptTail == nil { return .keepTail }
+            if isNewGeneration, hasUnsavedTail(copy), copy.keptTail == nil { return .keepTail }
             let mayLackWrites = owner.isInDoubt || isNewGeneration && (state.wasForced || copy.drainedFor == 0)
             return .activate(
                 // A partition that missed its promotion still has to be sealed for the next hand-over.

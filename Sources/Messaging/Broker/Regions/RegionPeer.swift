@@ -83,8 +83,8 @@ final class RegionPeer {
         }
         let primary = state.isSource ? level : hello.featureLevel
         let standby = state.isSource ? hello.supportedLevel : UInt64(seen.supportedLevel(in: context))
-        if primary < FeatureLevel.standby {
-            return "the primary is at feature level \(primary), and needs \(FeatureLevel.standby): upgrade it"
+        if primary < FeatureLevel.oldestServed {
+            return "the primary is at feature level \(primary), and needs \(FeatureLevel.oldestServed): upgrade it"
         }
         if standby < primary {
             return "the standby is at feature level \(standby), and the primary at \(primary): upgrade the standby, or "
@@ -100,7 +100,7 @@ final class RegionPeer {
 
     // MARK: Feature levels
 
-    private var level: UInt64 { UInt64(context.control.featureLevel) }
+    private var level: UInt64 { UInt64(context.featureLevel) }
 
     /// The level that the paired cluster could rise to. Nil if there is none, or it has not been heard.
     var supportedLevel: UInt64? { state.peer == nil ? nil : last?.hello.supportedLevel }
@@ -116,9 +116,7 @@ final class RegionPeer {
     /// A standby needs its primary's level, and the two may swap roles at any time. So neither rises before both can,
     /// and the standby goes first.
     var levelHold: String? {
-        guard level >= FeatureLevel.standby, level < seen.supportedLevel(in: context),
-            state.peer != nil || state.role == .standby
-        else { return nil }
+        guard level < seen.supportedLevel(in: context), state.peer != nil || state.role == .standby else { return nil }
         let hold = "the feature level stays at \(level)"
         guard let last, isRecent(last.time) else {
             let advice = state.role == .primary ? ": if it is gone for good, run `vencejo region detach`" : ""
@@ -142,9 +140,7 @@ final class RegionPeer {
 
     var namespacesDigest: UInt64 {
         var writer = ByteWriter()
-        // During an upgrade, equal files lead to different agreements.
-        let common = UInt16(clamping: min(level, last?.hello.featureLevel ?? level))
-        context.shared.namespaces.limited(to: common).encode(into: &writer)
+        context.shared.namespaces.encode(into: &writer)
         return UInt64(CRC32C.checksum(writer.bytes))
     }
 

@@ -30,8 +30,7 @@ package struct RegionState: Equatable, Sendable {
     /// The revision of the primary's records that this cluster has copied in this generation. At the primary, from
     /// feature level 7, the highest one that it has offered.
     var recordsRevision: UInt64?
-    /// Only in a hello: the highest feature level that all members support. It travels in bits of the flags that
-    /// version 0.4.0 ignores, and is 0 from that version.
+    /// Only in a hello: the highest feature level that all members support. It travels in the upper bits of the flags.
     var supportedLevel: UInt16 = 0
 
     package init(role: Role = .primary) { self.role = role }

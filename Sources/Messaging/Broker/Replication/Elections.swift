@@ -79,9 +79,7 @@ final class Elections {
     }
 
     /// Only rooms have epochs that a loss makes outdated.
-    private func recordsDoubt(_ replica: Replica) -> Bool {
-        replica.roomOwner != nil && context.featureLevel >= FeatureLevel.recordedDoubt
-    }
+    private func recordsDoubt(_ replica: Replica) -> Bool { replica.roomOwner != nil }
 
     /// The voters of a group that are no longer members of the cluster. An unknown node with a link may be a new
     /// member instead, whose admission this node has not applied yet.

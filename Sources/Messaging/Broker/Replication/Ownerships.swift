@@ -96,7 +96,8 @@ final class Ownerships {
     /// An owner needs the cluster's time, level and settings. It cannot rely on its clients' nodes having waited for
     /// them, because its own node may learn them later. Only a restarted member may go on with what its log says.
     private func mayServe(_ owner: Owner) -> Bool {
-        timekeeper.knowsTime && (!context.isForming || context.settings.isEstablished && owner.historySeed != 0)
+        timekeeper.knowsTime && !context.hasOldLevel
+            && (!context.isForming || context.settings.isEstablished && owner.historySeed != 0)
     }
 
     // MARK: Announcements

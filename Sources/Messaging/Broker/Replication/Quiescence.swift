@@ -75,7 +75,7 @@ final class Quiescence {
     /// Decides which replicas get the coming Raft tick.
     func tick() {
         let now = context.now
-        let isAllowed = context.featureLevel >= FeatureLevel.quiescence && arePeersSteady
+        let isAllowed = arePeersSteady
         let isRenewalDue = nextRenewal <= now
         if isRenewalDue { nextRenewal = now + context.settings.quiesceAfter }
         earliestExpiry = .distantFuture

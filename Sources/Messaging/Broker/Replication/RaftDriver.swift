@@ -63,7 +63,7 @@ final class RaftDriver {
             quiescence.tick()
             for replica in quiescence.awake {
                 elections.prepareTick(of: replica)
-                replica.raft.takesLeases = context.featureLevel >= FeatureLevel.readLeases
+                replica.raft.takesLeases = true
                 replica.raft.tick()
                 replica.scheduleWork()
             }

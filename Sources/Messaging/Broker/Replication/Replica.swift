@@ -102,9 +102,9 @@ final class Replica {
         context.agenda.schedule(self)
     }
 
-    /// Gives the leadership to another voter. An owner first empties its links, if all nodes support that.
+    /// Gives the leadership to another voter. An owner first empties its links.
     func transferLeadership(to node: NodeID) {
-        guard let owner, owner.isServing, context.featureLevel >= FeatureLevel.rollCalls else {
+        guard let owner, owner.isServing else {
             raft.transferLeadership(to: node)
             return scheduleWork()
         }
@@ -122,11 +122,8 @@ final class Replica {
         }
     }
 
-    /// Tells the other nodes whether this replica is replaying. They understand it from feature level 4 on.
-    func reportReplay() {
-        guard context.featureLevel >= FeatureLevel.replayReports else { return }
-        context.broadcast(.replaying(group, isOn: replay.isReplaying))
-    }
+    /// Tells the other nodes whether this replica is replaying.
+    func reportReplay() { context.broadcast(.replaying(group, isOn: replay.isReplaying)) }
 
     func isReplaying(at node: NodeID) -> Bool {
         node == context.settings.node ? replay.isReplaying : replay.isReplaying(node, at: context.now)

@@ -48,8 +48,6 @@ final class CursorRelay {
     ///   consumer of the cursor turns the message into one meanwhile. The hub also sends an ordinary update, in case
     ///   the urgent one is lost.
     func note(_ update: CursorUpdate, isUrgent: Bool) {
-        var update = update
-        update.consumer = compatibleName(of: update.consumer)
         guard !isUrgent else {
             guard let owner = relay.owner else { return }
             context.send(.acknowledge(relay.partition, CursorStarts.message(for: update)), to: owner)
@@ -57,11 +55,6 @@ final class CursorRelay {
         }
         next.note(update)
         nextDueAt = next.count >= 4096 ? context.now : nextDueAt ?? context.now + context.settings.cursorFlush
-    }
-
-    /// Returns the consumer's name in the form that all nodes understand: below feature level 3, without its user.
-    func compatibleName(of consumer: [UInt8]) -> [UInt8] {
-        context.featureLevel < FeatureLevel.userCursors ? ConsumerName.withoutUser(consumer) : consumer
     }
 
     /// Sends the waiting acknowledgements without the usual delay. Unless `token` is 0, the hub gets `.cursorsSaved`

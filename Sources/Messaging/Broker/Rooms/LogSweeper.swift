@@ -66,9 +66,7 @@ final class LogSweeper {
             owner.gather { batch in
                 // The search for copies of erased messages needs the erasure's record. `PartitionFormat.finish` keeps
                 // the record until that search is done; older formats may drop it once the log is rewritten.
-                if context.featureLevel >= FeatureLevel.finishedErasures {
-                    batch.adopt(format: PartitionFormat.finish)
-                }
+                batch.adopt(format: PartitionFormat.finish)
                 batch.rewritten(after: erasure)
             }
         }

@@ -89,7 +89,7 @@ package final class PrefixWatch {
     private func hold(_ room: RoomName, from offset: UInt64) {
         guard let owner = owner(of: room) else { return }
         var details = CursorDetails()
-        if context.hub.tracksAuthorsAndAttempts { details.backlogLimit = backlogLimit }
+        details.backlogLimit = backlogLimit
         let (cursor, stored) = owner.withState { ($0.cursor(consumer, in: room), $0.cursorDetails(consumer, in: room)) }
         guard cursor == nil || stored.backlogLimit != details.backlogLimit else { return }
         let head = owner.withState { $0.head(of: room) }

@@ -331,13 +331,10 @@ final class RelayedRooms {
     /// Returns the message that tells hubs that the room has a new epoch, and where the old one ended. The new epoch
     /// may already have messages, and a client that resubscribes without a position must get them.
     private func resetNotice(for room: Room, _ reply: FetchReply) -> HubMessage {
-        // An older owner may have left out the lineage. Any of the room's messages may then be of the old epoch.
-        let hasLineage =
-            context.featureLevel >= FeatureLevel.epochEnds || !reply.lineage.isEmpty || context.control.region != nil
-        let end = hasLineage ? reply.lineage.end(of: room.epoch) : reply.head.next - 1
+        let end = reply.lineage.end(of: room.epoch)
         let change = EpochChange(
             newAfter: Position(epoch: reply.head.epoch, offset: end),
-            sharesHistory: !hasLineage || room.nextEpoch == reply.head.epoch
+            sharesHistory: room.nextEpoch == reply.head.epoch
                 || reply.lineage.leads(from: Position(epoch: room.epoch, offset: room.next - 1))
         )
         return .roomReset(reply.room, change)

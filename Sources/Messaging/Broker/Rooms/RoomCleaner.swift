@@ -23,10 +23,6 @@ final class RoomCleaner {
 
     // MARK: Expiry
 
-    /// Whether expiry is split into commands that each list a limited number of rooms. At lower feature levels, one
-    /// command expires all rooms that are due.
-    var expiresInSteps: Bool { context.control.featureLevel >= FeatureLevel.pacedExpiry }
-
     /// Requests another step of expiry if the last one left rooms that were due. Call it at every tick.
     func continueExpiry() { if hasMoreExpired { expiring.request(for: owner, step: expire) } }
 
@@ -58,8 +54,8 @@ final class RoomCleaner {
     private func expire(limit: Int) -> Int {
         // A room's *slot* is its index in `PartitionState.rooms`. The command names the rooms by their slots.
         let (slots, units) = owner.state.expiredRoomSlots(at: owner.timeOfEntry(), limit: limit)
-        hasMoreExpired = expiresInSteps && units >= limit
-        owner.gather { if expiresInSteps { $0.expire(slots: slots) } else { $0.housekeeping() } }
+        hasMoreExpired = units >= limit
+        owner.gather { $0.expire(slots: slots) }
         owner.noteHousekeeping()
         return units
     }

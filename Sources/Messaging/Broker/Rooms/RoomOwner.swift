@@ -18,7 +18,7 @@ final class RoomOwner: Owner {
     private(set) var audience: Audience
     /// Nil until a relay needs it in this term.
     private(set) var presence: PresenceOwner?
-    /// Nil until the cluster's feature level supports keyed rooms.
+    /// Nil while the rooms are still in Redis.
     private var tables: TableKeeper?
     private var batch: RoomEntryWriter?
     private var reads = ConfirmedReads<(read: Read, node: NodeID)>()
@@ -94,14 +94,7 @@ final class RoomOwner: Owner {
 
     override var isBegun: Bool { state.epochSeed != 0 && !isInDoubt }
 
-    /// What all replicas can read. A partition that has been editable or has plain channels proves a feature level,
-    /// which a starting node may not know yet.
-    private var namespaces: NamespaceTable {
-        var level = context.featureLevel
-        if state.mayHaveChanges { level = max(level, FeatureLevel.edits) }
-        if state.namespaces?.hasPlainChannels == true { level = max(level, FeatureLevel.plainChannels) }
-        return context.shared.namespaces.limited(to: level)
-    }
+    private var namespaces: NamespaceTable { context.shared.namespaces }
 
     override func configuration() -> [UInt8]? {
         guard !isBegun || state.namespaces != namespaces else { return nil }
@@ -129,9 +122,7 @@ final class RoomOwner: Owner {
     /// to such a message would be refused as expired.
     private func configure(_ table: NamespaceTable, in batch: inout RoomEntryWriter) {
         batch.configure(table, epochSeed: context.random.next() | 1)
-        if table.hasEditableRooms, context.featureLevel >= FeatureLevel.spilledFolds {
-            batch.adopt(format: PartitionFormat.spill)
-        }
+        if table.hasEditableRooms { batch.adopt(format: PartitionFormat.spill) }
     }
 
     override func began() {
@@ -139,8 +130,8 @@ final class RoomOwner: Owner {
         cleaner.noteLostRegistrations()
         if foundingTerm.take() == term { cleaner.noteFounded() }
         if withState({ $0.roomCount }) > 0 { expectedReaders.addAll(at: now) }
-        // The feature level may have risen while the first configuration was being written.
-        if context.shared.namespaces.hasEditableRooms { settingsChanged() }
+        // The settings may have changed while the first configuration was being written.
+        settingsChanged()
     }
 
     override func ended() {
@@ -247,9 +238,7 @@ final class RoomOwner: Owner {
         return batch.bytes
     }
 
-    private func addEmptyCommand(to batch: inout RoomEntryWriter) {
-        if cleaner.expiresInSteps { batch.expire(slots: []) } else { batch.housekeeping() }
-    }
+    private func addEmptyCommand(to batch: inout RoomEntryWriter) { batch.expire(slots: []) }
 
     // MARK: Publishing
 
@@ -397,13 +386,8 @@ final class RoomOwner: Owner {
         context.send(.noted(partition, token: token), to: node)
     }
 
-    /// Whether the nodes have registered their subscribers, or have had enough time for it. Below feature level 6, they
-    /// do not say when they are done.
-    private var knowsSubscribers: Bool {
-        let settings = context.settings
-        let timeout = context.featureLevel >= FeatureLevel.rollCalls ? settings.degradedAfter : settings.suspectAfter
-        return rollCall.age >= timeout || rollCall.coversLiveMembers
-    }
+    /// Whether the nodes have registered their subscribers, or have had enough time for it.
+    private var knowsSubscribers: Bool { rollCall.age >= context.settings.degradedAfter || rollCall.coversLiveMembers }
 
     private func answerEarlyQueries() {
         guard !earlyQueries.isEmpty, knowsSubscribers else { return }
@@ -526,8 +510,7 @@ final class RoomOwner: Owner {
         if !request.consumer.isEmpty, state.cursor(request.consumer, in: room) == nil,
             state.refusesCursor(in: room, of: request.author)
         {
-            let isKnown = context.control.featureLevel >= FeatureLevel.userCursors
-            return context.send(request.reply(isKnown ? .tooManyCursors : .busy), to: node)
+            return context.send(request.reply(.tooManyCursors), to: node)
         }
         let time = max(state.now, context.wall)
         let readsHeld = isHeld(room, by: request.consumer)
@@ -626,9 +609,8 @@ final class RoomOwner: Owner {
         nextMaintenance = now + context.settings.raftTick
         expectedReaders.expire(at: now)
         cleaner.expireIfDue()
-        guard context.control.featureLevel >= FeatureLevel.roomCleanup else { return }
         let (format, isCrowded) = withState { ($0.format, $0.isCrowded) }
-        let newest = PartitionFormat.adopted(at: context.control.featureLevel)
+        let newest = PartitionFormat.adopted(at: context.featureLevel)
         if format < newest {
             guard adopting < newest else { return }
             adopting = newest

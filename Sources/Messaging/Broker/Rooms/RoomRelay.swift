@@ -82,7 +82,7 @@ final class RoomRelay: Relay {
         // Registrations go first, because the owner only counts subscribers of registered rooms.
         rooms.registerAll()
         patterns.ownerChanged()
-        if !patterns.isEmpty { sendAllPatterns(token: 0) }
+        if !patterns.isEmpty { send(.patternChanges(partition, token: 0, patterns.whole(at: now))) }
         failUnanswerableMessages()
         for (token, room) in unansweredOffers { send(.inquiry(partition, token: token, room)) }
         for token in requests.tokens {
@@ -240,8 +240,6 @@ final class RoomRelay: Relay {
             let answer: Result<PublishOutcome, RequestError>
             if !result.outcome.isRefusal {
                 answer = .success(result.outcome)
-            } else if result.outcome == .changeRefused(.expired), context.featureLevel < FeatureLevel.spilledFolds {
-                answer = .failure(.refused(.changeRefused(.expiredOrUnfolded)))
             } else {
                 // The command was refused because of a limit, or because of earlier commands of its producer.
                 if [.limitReached, .tableFull, .tooManyRoomsOfUser, .idempotencyFull].contains(result.outcome) {
@@ -374,7 +372,7 @@ final class RoomRelay: Relay {
             epoch: fetch.epoch,
             from: fetch.from,
             limit: fetch.limit,
-            consumer: cursors.compatibleName(of: fetch.consumer)
+            consumer: fetch.consumer
         )
         request.author = fetch.author
         request.foldOrder = fetch.foldOrder
@@ -400,7 +398,7 @@ final class RoomRelay: Relay {
             let count = SubscriberCount(room: name, count: UInt32(clamping: rooms.subscribers(of: name)))
             context.send(.subscribers(partition, token: token, [count]), to: owner)
         case .receipt: context.send(.subscribers(partition, token: token, []), to: owner)
-        case .patterns: sendAllPatterns(token: token)
+        case .patterns: send(.patternChanges(partition, token: token, patterns.whole(at: now)))
         case .announce, .offer: assertionFailure("a message is sent only once")
         case .channels(let query, _, _): context.send(.channelQuery(partition, token: token, query), to: owner)
         }
@@ -507,14 +505,6 @@ final class RoomRelay: Relay {
         let request = requests.add(question, until: now + context.settings.requestTimeout)
         requests.noteSent(request, at: now)
         send(.patternChanges(partition, token: request, told))
-    }
-
-    private func sendAllPatterns(token: UInt64) {
-        // Older owners know no other message.
-        guard context.control.featureLevel >= FeatureLevel.patternDeltas else {
-            return send(.patterns(partition, token: token, patterns.all))
-        }
-        send(.patternChanges(partition, token: token, patterns.whole(at: now)))
     }
 
     private func forwardToPatterns(_ name: RoomName, _ publications: [Publication]) {

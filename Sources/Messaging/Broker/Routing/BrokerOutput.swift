@@ -164,8 +164,6 @@ package enum BrokerDecision: Sendable {
     case records(ClusterRecords, overrules: Bool = false)
     /// The settings that the cluster has agreed on. Comes from the control group's shard whenever its state changes.
     case agreed(AgreedSettings)
-    /// The cluster has formed, so `BrokerSettings.founderLevels` must not count after a restart. Comes from shard 0.
-    case formed
     /// This node no longer belongs to the cluster.
     case leave
     /// The state machine cannot continue, so the process must stop.

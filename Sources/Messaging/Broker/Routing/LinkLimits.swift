@@ -49,26 +49,19 @@ package struct LinkLimits: Sendable {
     }
 
     /// Decides about a message with a payload of `bytes`, in front of which `waiting` bytes are queued.
-    func judge(
-        _ message: PeerMessage,
-        bytes: Int,
-        behind waiting: Int,
-        featureLevel: UInt16,
-        priority: (RoomName) -> RoomPriority
-    ) -> Verdict {
+    func judge(_ message: PeerMessage, bytes: Int, behind waiting: Int, priority: (RoomName) -> RoomPriority) -> Verdict
+    {
         guard waiting > replies else { return .send }
         switch message {
         case .publications(let partition, let room, let epoch, _) where waiting > limit(for: priority(room)):
             guard epoch != 0 else { return .drop }
-            // Older relays would not notice the loss before the room's next message.
-            return featureLevel >= FeatureLevel.linkShedding
-                ? .replace(.publications(partition, room, epoch: epoch, [])) : .send
+            return .replace(.publications(partition, room, epoch: epoch, []))
         case .fetched(var reply) where bytes >= smallPayload:
-            // Relays of all versions repeat the read after this status. They would pass `.busy` on to the client.
+            // Relays repeat the read after this status. They would pass `.busy` on to the client.
             reply.status = .notOwner(nil)
             reply.publications = []
             return .replace(.fetched(reply))
-        case .keyReadReply(var reply) where bytes >= smallPayload && featureLevel >= FeatureLevel.linkShedding:
+        case .keyReadReply(var reply) where bytes >= smallPayload:
             reply.status = .busy
             return .replace(.keyReadReply(reply))
         case .channelReply where bytes >= smallPayload && waiting > publications: return .drop

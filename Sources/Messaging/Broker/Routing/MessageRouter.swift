@@ -198,7 +198,7 @@ final class MessageRouter {
         switch message {
         case .toOwner(let message):
             // A node that has just started may not know all members of the cluster yet. The relay asks again.
-            guard context.control.featureLevel >= FeatureLevel.presence else { return }
+            guard context.control.isFounded else { return }
             context.replicas.roomOwner(serving: partition)?.neededPresence.receive(message, from: node)
         case .toRelay(let message):
             guard let relay = context.relays[rooms: partition], relay.owner == node else { return }

@@ -37,8 +37,6 @@ class Owner {
     final var meter = LoadMeter()
     /// The runs whose clients this ownership serves.
     final private(set) var rollCall: RollCall
-    /// True once a relay has answered a roll call. It may know the feature level before this shard does.
-    private final var hasReports = false
     /// Nil unless the ownership is being passed on.
     private final var handover: OwnerHandover?
     final private(set) var lastHousekeeping: Instant
@@ -79,8 +77,7 @@ class Owner {
     func cleanUpEndedRuns() {}
 
     var copy: CopyState { CopyState() }
-    /// Whether acknowledged writes may be missing. Below feature level 5, the log does not record the doubt, so only
-    /// the leader itself knows of it.
+    /// Whether acknowledged writes may be missing. Only a log of rooms records the doubt.
     var isInDoubt: Bool { copy.isInDoubt || replica.raft.leadsInDoubt }
     /// Differs between unrelated histories of the partition. 0 while it has no state.
     var historySeed: UInt64 { 0 }
@@ -173,7 +170,6 @@ class Owner {
     final func receive(_ signal: RelaySignal, from node: NodeID) {
         switch signal {
         case .registered(let run):
-            hasReports = true
             note(run, of: node)
             didRegister(node)
             if rollCall.isOpen { closeRollCallIfDone() } else if handover == nil { self.signal(.resume, to: node) }
@@ -207,7 +203,6 @@ class Owner {
     }
 
     private final func resumeRelays() {
-        guard hasReports || context.featureLevel >= FeatureLevel.rollCalls else { return }
         for node in rollCall.present { signal(.resume, to: node) }
     }
 

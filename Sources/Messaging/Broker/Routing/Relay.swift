@@ -46,8 +46,6 @@ class Relay {
     private final var pausedUntil: Instant?
     /// Until then, the owner counts as busy with a slow command, and no command times out.
     private final var busyUntil = Instant.zero
-    /// True if the owner knows this run.
-    private final var hasReported = false
     /// True if the relay is on this turn's agenda.
     private final var isScheduled = false
 
@@ -111,16 +109,14 @@ class Relay {
             context.output.events.append(.restored(partition))
         }
         restartStream()
-        hasReported = false
-        pausedUntil = context.featureLevel >= FeatureLevel.rollCalls ? now + context.settings.degradedAfter : nil
+        pausedUntil = now + context.settings.degradedAfter
         ownerFound()
         report()
     }
 
     /// Answers the owner's roll call.
     private final func report() {
-        guard let owner, context.featureLevel >= FeatureLevel.rollCalls else { return }
-        hasReported = true
+        guard let owner else { return }
         context.send(.signal(partition, .registered(context.run)), to: owner)
     }
 
@@ -173,8 +169,6 @@ class Relay {
             degraded()
         }
         if let pausedUntil, pausedUntil <= now { self.pausedUntil = nil }
-        // The feature level may have risen since the owner was found.
-        if !hasReported { report() }
         guard !stream.isEmpty || !held.isEmpty else { return }
         if owner != nil {
             // The commands may have been lost with the owner's former term, or on the link. They are sent again, and

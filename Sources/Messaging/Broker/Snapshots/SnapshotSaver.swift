@@ -43,7 +43,7 @@ final class SnapshotSaver {
     /// Each snapshot writes the whole index, so it waits until the log has grown or shrunk by this much. A page or less
     /// costs nothing.
     private var indexSpacing: Int { 16 * max(0, indexBytes - 4096) }
-    private var savesIndex: Bool { context.featureLevel >= FeatureLevel.roomIndex }
+    private var savesIndex: Bool { !context.hasOldLevel }
 
     private var keyBytes: Int? { replica.keyOwner?.withState { $0.keyspace.keyBytes } }
     /// A snapshot of rooms contains their tables, their scheduled and folded messages, and their idempotency keys.

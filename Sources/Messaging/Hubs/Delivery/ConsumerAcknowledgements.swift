@@ -61,7 +61,7 @@ final class ConsumerAcknowledgements {
 
     /// See `Hub.storeCursor`.
     func record(_ failures: FailedAttempts, of session: SessionID, in room: HubRoomID) -> Bool {
-        guard context.tracksAuthorsAndAttempts, let row = registry.row(of: session, in: room),
+        guard let row = registry.row(of: session, in: room),
             registry[session.slot, row].mode != .starting, let consumer = registry[session.slot, row].consumer
         else { return false }
         consumer.details.failures = max(consumer.details.failures, failures)
@@ -83,7 +83,7 @@ final class ConsumerAcknowledgements {
         let room = registry[subscription.room]
         let position = Position(epoch: room.epoch, offset: offset ?? subscription.acknowledged)
         if consumer.details.failures.offset <= position.offset { consumer.details.failures = .zero }
-        let details = context.tracksAuthorsAndAttempts ? consumer.details : CursorDetails()
+        let details = consumer.details
         var update = CursorUpdate(room: room.name, consumer: consumer.name, position: position, details: details)
         update.isStart = isStart
         router.send(.acknowledge(room.partition, update, isUrgent: isUrgent), to: room.partition)

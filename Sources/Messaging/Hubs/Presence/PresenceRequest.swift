@@ -18,8 +18,6 @@ package enum PresenceRequest: Sendable {
 
 /// Why there is no answer to a `PresenceQuery`.
 package enum PresenceError: Error, Equatable, Sendable {
-    /// Some node of the cluster may not support presence.
-    case featureLevel
     /// The partition has no owner with a majority.
     case noQuorum
     /// Too many queries are in flight.

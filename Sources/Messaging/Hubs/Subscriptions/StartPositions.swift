@@ -246,7 +246,7 @@ final class StartPositions {
         case .lookUpCursor, .verifyCursor:
             read.linearizable = true
             read.consumer = request.options.consumer
-            read.author = context.supported(request.options.author)
+            read.author = request.options.author
         case .readMessages(let start):
             read.linearizable = start.needsQuorum
             read.consumer = NamedConsumer(request.options)?.nameForReads ?? []

@@ -178,12 +178,9 @@ extension RESPConnection {
     /// report the script's calls.
     func scriptRules(needsLimits: Bool) -> ScriptRules {
         var rules = user.allowsEverything ? [] : ScriptCaller.limiting([], to: user.scriptRules)
-        guard shard.broker.featureLevel >= FeatureLevel.scriptLimits else {
-            return ScriptRules(arguments: rules, hasLimits: false)
-        }
         if shard.isMonitored { rules = ScriptCaller.telling(rules) }
         if needsLimits { rules = rules.isEmpty ? shard.scriptLimits : shard.scriptLimits + rules }
-        return ScriptRules(arguments: rules, hasLimits: true)
+        return ScriptRules(arguments: rules)
     }
 
     /// Strips the script notes from a batch's replies, and passes them on to ACL LOG, the audit trail and monitors.

@@ -79,7 +79,7 @@ struct BatchBuilder {
             writer!.command(database: database, arguments: rules.arguments.count + command.ranges.count)
             for argument in rules.arguments { argument.withUnsafeBytes { writer!.argument($0) } }
             for index in command.ranges.indices { writer!.argument(command[index]) }
-            if rules.hasLimits { hasLimits = true }
+            hasLimits = true
         } else {
             writer!.command(database: database, command.ranges, of: command.input)
         }
@@ -114,7 +114,6 @@ struct BatchBuilder {
 /// calls for MONITOR.
 struct ScriptRules {
     var arguments: [[UInt8]]
-    var hasLimits: Bool
 }
 
 /// A command that still points into the connection's input buffer. It must not outlive the call that parsed it.

@@ -13,7 +13,6 @@ extension RESPConnection {
 
     func isLong(_ bytes: Int, inTransaction: Bool = false) -> Bool {
         bytes > (inTransaction ? RESPConnection.longInTransaction : RESPConnection.longCommand)
-            && shard.broker.featureLevel >= FeatureLevel.largeCommands
     }
 
     /// Runs a command of which nothing has been sent yet.

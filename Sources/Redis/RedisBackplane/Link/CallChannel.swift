@@ -1,10 +1,8 @@
 import RESP
 
-/// The subscription on which a node receives the calls of its own deployment. An ACL that was written for version 0.3.0
-/// may deny it. The node then makes and receives calls as that version does, on the probe channels.
+/// The subscription on which a node receives the calls of its own deployment.
 final class CallChannel {
     let name: [UInt8]
-    private(set) var isDenied = false
 
     private let context: BackplaneContext
     private var isAwaitingReply = false
@@ -20,18 +18,15 @@ final class CallChannel {
         context.sendOnSubscriber(RESPCommand("SUBSCRIBE", RESPArgument(name)))
     }
 
-    func onSubscribed() { (isAwaitingReply, isDenied) = (false, false) }
+    func onSubscribed() { isAwaitingReply = false }
 
-    /// Returns whether an error on the subscriber connection is the denial of this subscription.
+    /// Returns whether an error on the subscriber connection is the denial of this subscription. The node then
+    /// disconnects, because it would miss revocations and API calls.
     func takeDenial(_ error: String) -> Bool {
         guard isAwaitingReply, error.hasPrefix("NOPERM") else { return false }
-        if !isDenied {
-            let channel = String(decoding: name, as: UTF8.self)
-            let effect = "API calls are shared with any other deployment on this server and prefix"
-            context.emit(.refused("SUBSCRIBE \(channel): \(effect) (ACL rule &\(context.settings.prefix)*)"))
-        }
         isAwaitingReply = false
-        isDenied = true
+        let channel = String(decoding: name, as: UTF8.self)
+        context.disconnect("Redis denies SUBSCRIBE \(channel): add the ACL rule &\(context.settings.prefix)*")
         return true
     }
 }

@@ -10,14 +10,13 @@ final class PeerRegistry {
     private(set) var otherDeployments: [String] = []
 
     private let context: BackplaneContext
-    private let calls: CallChannel
     /// Peers that were found unregistered at least once. Once is not proof, because they may have only just started.
     private var suspects: [String] = []
     private var lastTag = ""
     private var nextRegistration = Instant.zero
     private var nextListing = Instant.zero
 
-    init(_ context: BackplaneContext, calls: CallChannel) { (self.context, self.calls) = (context, calls) }
+    init(_ context: BackplaneContext) { self.context = context }
 
     func onRestored() { (nextRegistration, nextListing) = (context.now, context.now) }
 
@@ -42,11 +41,7 @@ final class PeerRegistry {
         if tag != lastTag { (lastTag, suspects) = (tag, []) }
         let key = RESPArgument(context.names.node(tag + context.settings.node))
         let peerKeys = context.settings.peers.map { RESPArgument(context.names.node(tag + $0)) }
-        // The time marks a node without a call channel (`CallAudience`). Others of the same name leave it alone.
-        let write =
-            calls.isDenied
-            ? RESPCommand("SET", key, RESPArgument(context.wall), "PX", "20000")
-            : RESPCommand("SET", key, "0", "NX", "PX", "20000")
+        let write = RESPCommand("SET", key, "0", "NX", "PX", "20000")
         var commands = [write, RESPCommand("PEXPIRE", key, "20000"), RESPCommand("PEXPIRE", key, "20000", "NX")]
         if !peerKeys.isEmpty { commands.append(RESPCommand(["MGET"] + peerKeys)) }
         context.sendOnPool(commands, for: .registration)

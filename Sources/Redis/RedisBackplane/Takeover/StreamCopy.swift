@@ -13,7 +13,6 @@ package struct StreamCopy: Sendable {
     package let room: RoomName
     private let key: [UInt8]
     private let stream: StreamHead
-    private let featureLevel: UInt16
     package private(set) var epoch: UInt64
     /// The offset of the first message that the cluster lacks.
     private var next: UInt64
@@ -25,15 +24,7 @@ package struct StreamCopy: Sendable {
     /// - Parameters:
     ///   - history: the server's history of writes, or empty if it is unknown.
     ///   - configEpoch: that of a Redis Cluster master (see `SlotMigrations`).
-    package init(
-        _ room: RoomName,
-        key: [UInt8],
-        _ stream: StreamHead,
-        history: String,
-        configEpoch: UInt64 = 0,
-        featureLevel: UInt16 = FeatureLevel.messageIdentity
-    ) {
-        self.featureLevel = featureLevel
+    package init(_ room: RoomName, key: [UInt8], _ stream: StreamHead, history: String, configEpoch: UInt64 = 0) {
         self.room = room
         self.key = key
         self.stream = stream
@@ -59,7 +50,6 @@ package struct StreamCopy: Sendable {
             )
         }
         var part = RoomPart(room: room, epoch: epoch, first: stream.head.first, cursors: cursors)
-        guard featureLevel >= FeatureLevel.messageIdentity else { return part }
         part.lineage = stream.lineage.origins
         if epoch != stream.head.epoch {
             part.lineage.close(at: Position(epoch: stream.head.epoch, offset: stream.head.next - 1))

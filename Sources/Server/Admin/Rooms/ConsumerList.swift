@@ -14,10 +14,7 @@ package struct ConsumerList: AdminReport, Sendable {
         /// - Parameter send: passes a request to the room's owner.
         package func ask(_ owner: String, send: (AdminRequest) async -> AdminReply) async -> AdminReply {
             let request = AdminRequest(isPost: true, target: AdminDispatcher.consumers, body: Array(json().utf8))
-            let answer = await send(request)
-            guard answer.status == 404, answer.node == owner else { return answer }
-            let reason = "the room's owner, \(owner), lists no consumers until it is upgraded to 0.5.0"
-            return AdminReply(refusing: 502, reason, by: owner)
+            return await send(request)
         }
     }
 

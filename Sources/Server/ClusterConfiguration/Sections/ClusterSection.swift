@@ -274,7 +274,10 @@ extension ClusterConfiguration.Cluster {
         .integer(
             "highest_feature_level",
             \.highestFeatureLevel,
-            1...65535,
+            Int(FeatureLevel.oldestServed)...65535,
+            ifLower: "this version serves no lower level. Remove the pin, and upgrade to 0.6.0 first, until "
+                + "`vencejo status` shows feature level 6. Or remove it, stop all nodes, and then start them all on "
+                + "this version",
             """
             Highest feature level that the cluster may use. A release can introduce formats that older versions cannot \
             read. The cluster enables them as soon as all nodes support them, which rules out a downgrade. To try a \

@@ -163,7 +163,7 @@ package struct ErasureCalls: Sendable {
         switch reply {
         case .success(let outcome), .failure(.refused(let outcome)): return result(outcome, ErasureAnswer())
         case .failure(.editsUnsupported):
-            return .refused("erasure needs feature level 5 (see vencejo status), and rooms that are not in Redis")
+            return .refused("erasure needs rooms that are not in Redis")
         case .failure(.standby(let primary)): return .refused(RequestError.standbyText(primary: primary))
         case .failure(let error): return .unavailable("the partition takes no writes at the moment (\(error))")
         }

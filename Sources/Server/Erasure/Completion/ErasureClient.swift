@@ -25,8 +25,6 @@ package struct ErasureClient: Sendable {
         package let node: String
         package var status: ErasureStatus?
         package var reason = ""
-        /// The node runs a version of Vencejo that does not support erasure.
-        package var isTooOld = false
     }
 
     /// How long to retry a request that finds no owner.
@@ -93,7 +91,6 @@ package struct ErasureClient: Sendable {
                     to: node,
                     timeout: .seconds(10)
                 )
-                report.isTooOld = response.status == 404
                 if response.status == 200 {
                     report.status = try ErasureStatus(json: response.body)
                 } else {
@@ -112,8 +109,7 @@ package struct ErasureClient: Sendable {
     }
 
     private static func reason(in response: ErasureTransport.Response) -> String {
-        guard response.status != 404 else { return "its version has no erasure, which needs feature level 5" }
-        return AdminRefusal(json: response.body)?.error ?? "status \(response.status)"
+        AdminRefusal(json: response.body)?.error ?? "status \(response.status)"
     }
 
     /// Sends a request to a partition's owner, and repeats it while there is none.
@@ -188,8 +184,6 @@ package struct ErasureClient: Sendable {
 
     /// Returns a partition's erasures, or nil if it is known to have none.
     package func ledger(of partition: PartitionID) async throws -> ErasureLedger? {
-        // While a member is too old to support erasure, the feature level is too low for anything to have been erased.
-        guard !reports.contains(where: { $0.isTooOld }) else { return nil }
         guard partitions != nil else { throw ErasureFailure("no node says what was erased: \(failures)") }
         let number = Int(partition.rawValue)
         // If the owner has applied no erasures, there is no need to fetch their list.

@@ -70,7 +70,7 @@ package struct ErasureFinisher {
         }
     }
 
-    /// Whether `row` comes from an owner that has erasures left to finish. Always false below feature level 6.
+    /// Whether `row` comes from an owner that has erasures left to finish.
     ///
     /// A partition numbers its erasures, and `applied` and `finished` are such numbers. `completeUntil` is the time up
     /// to which a standby's replica has copied the primary, so nil means that this cluster is the primary.

@@ -64,7 +64,6 @@ final class NodeRecords: @unchecked Sendable {
     /// During a takeover, the revocations in Redis have been added since this node started.
     private var hasRedisRevocations = false
     private var file = RecordsFile()
-    private var level = FeatureLevel.initial
     private var isSaving = false
     private var nextSave = Instant.zero
     private var nextRevocationEnd: Timestamp?
@@ -137,7 +136,7 @@ final class NodeRecords: @unchecked Sendable {
     private func save(at now: Instant) {
         guard !file.isSaved, !isSaving, now >= nextSave else { return }
         isSaving = true
-        let (name, bytes) = file.nextWrite(known, at: level)
+        let (name, bytes) = file.nextWrite(known)
         writer.writeMeta(name, bytes) { [self] result in
             inboxes.post(
                 .call { [self] _ in
@@ -190,7 +189,7 @@ final class NodeRecords: @unchecked Sendable {
     }
 
     private func shareUsage() {
-        let share = known.usage(at: level)
+        let share = known.usage
         usage.withLock { $0 = share }
     }
 
@@ -302,7 +301,7 @@ final class NodeRecords: @unchecked Sendable {
             } else {
                 let row = ClusterRecords.Change.Row.revocation(of: next.user, record)
                 // A row beyond a limit must not fail the others.
-                if let reason = known.refusal(of: .init(revision: known.revision, rows: rows + [row]), at: level) {
+                if let reason = known.refusal(of: .init(revision: known.revision, rows: rows + [row])) {
                     next.done(.failed(reason))
                     continue
                 }
@@ -373,17 +372,15 @@ final class NodeRecords: @unchecked Sendable {
 
     /// Called at every tick of shard 0.
     func tick(_ now: Instant, _ runtime: ShardRuntime) {
-        if exchange(&level, with: runtime.broker.featureLevel) != level { shareUsage() }
         save(at: now)
         if let end = nextRevocationEnd, end <= WallClock.now() { shareRevocations() }
         areKnown.store(runtime.broker.knowsCluster, ordering: .releasing)
         for (number, row) in pending {
             if row.deadline <= now {
-                let reason =
-                    runtime.broker.featureLevel < FeatureLevel.clusterRecords
-                    ? "the cluster is not at feature level 2: it has no majority, or nodes need a newer version"
-                    : "no majority has confirmed the change: check whether it was applied, then try again"
-                end(number, .failed(reason))
+                end(
+                    number,
+                    .failed("no majority has confirmed the change: check whether it was applied, then try again")
+                )
             } else if row.nextAttempt <= now {
                 request(number, by: runtime)
             }
@@ -394,12 +391,8 @@ final class NodeRecords: @unchecked Sendable {
         guard let row = pending[number] else { return }
         guard row.revision ?? known.revision == known.revision else { return end(number, .outdated) }
         let change = ClusterRecords.Change(revision: known.revision, rows: row.rows)
-        // A leader with an older program could not read the change, and would close the link. A new cluster raises its
-        // level right after its first election, so the next ticks try again.
-        guard runtime.broker.featureLevel >= FeatureLevel.clusterRecords else { return }
         // The leader checks the limit of revocations, unless it refuses them anyway, as a standby does.
-        let level = runtime.broker.featureLevel
-        if !known.accepts(change, at: level), let reason = known.refusal(of: change, at: level) {
+        if !known.accepts(change), let reason = known.refusal(of: change) {
             return end(number, .failed(reason))
         }
         pending[number]?.attempts += 1

@@ -23,8 +23,6 @@ final class AdminRelay: @unchecked Sendable {
 
     /// The maximum number of requests in progress, per direction. It matches the admin port's connection limit.
     private static let most = 64
-    /// The first feature level that supports these messages.
-    private static let featureLevel: UInt16 = FeatureLevel.adminForwarding
     /// How long to wait for the answer. Shorter than the timeout of the client that asks, so that it sees the reason.
     /// Commands that change something may wait for a disk or a majority, and listing rooms measures their rates.
     private static func timeout(_ request: AdminRequest) -> Interval {
@@ -75,18 +73,8 @@ final class AdminRelay: @unchecked Sendable {
         func refuse(_ status: UInt16, _ reason: String) {
             done(AdminReply(refusing: status, reason, by: own))
         }
-        let seen = members.seen
         let peer: NodeID
-        let found = AdminRelay.find(
-            name,
-            in: members.list,
-            level: { peer in
-                guard let metadata = seen.first(where: { $0.node == peer })?.metadata else { return nil }
-                return BuildInfo.isNewer(than: metadata.version) ? metadata.featureLevel : FeatureLevel.newest
-            },
-            isLinked: { mesh.isUp($0) }
-        )
-        switch found {
+        switch AdminRelay.find(name, in: members.list, isLinked: { mesh.isUp($0) }) {
         case .success(let found): peer = found
         case .failure(let obstacle): return refuse(obstacle.status, "\(own) \(obstacle.reason)")
         }
@@ -107,25 +95,14 @@ final class AdminRelay: @unchecked Sendable {
         var reason: String
     }
 
-    /// Finds the member `name`, if it has a link and its version supports these messages. An older version would close
-    /// the link on a message that it does not know. `level` returns the feature level that a node announces by gossip.
-    static func find(
-        _ name: String,
-        in list: MemberList,
-        level: (NodeID) -> UInt16?,
-        isLinked: (NodeID) -> Bool
-    ) -> Result<NodeID, Obstacle> {
+    /// Finds the member `name`, if it has a link.
+    static func find(_ name: String, in list: MemberList, isLinked: (NodeID) -> Bool) -> Result<NodeID, Obstacle> {
         guard let peer = list.nodes.first(where: { $0.name == name })?.id else {
             let known = list.nodes.map(\.name).sorted().joined(separator: ", ")
             let reason = known.isEmpty ? "has not joined a cluster yet" : "knows no node \(name), only \(known)"
             return .failure(Obstacle(status: 404, reason: reason))
         }
         guard isLinked(peer) else { return .failure(Obstacle(status: 502, reason: "has no link to \(name)")) }
-        guard max(list.featureLevel, level(peer) ?? 0) >= AdminRelay.featureLevel else {
-            let reason =
-                "cannot forward the request, as the version of \(name) is too old: run the command on its machine"
-            return .failure(Obstacle(status: 502, reason: reason))
-        }
         return .success(peer)
     }
 

@@ -45,7 +45,6 @@ final class ClusterSessions: Sendable {
     // MARK: The whole cluster
 
     private func ask(_ call: SessionCall) async -> Result<SessionReport, ClientError> {
-        if let refusal = peers.refusal() { return .failure(refusal) }
         guard AdminRequest(call).fits else {
             let message = "the call has more than \(AdminRequest.bodyLimit) bytes: shorten data, info or whitelist"
             return .failure(ClientError(code: 107, message: message))

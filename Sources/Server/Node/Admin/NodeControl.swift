@@ -47,7 +47,7 @@ struct NodeControl: Sendable {
             let spread: RecordSpread = await withCheckedContinuation { continuation in
                 records.awaitOtherNodes { continuation.resume(returning: $0) }
             }
-            return .done(RevocationReport(unreached: spread.unreached, isListComplete: spread.isListComplete).json())
+            return .done(RevocationReport(unreached: spread.unreached).json())
         case .outdated: return .refused("another change came first: try again")
         case .failed(let reason): return .unavailable(reason)
         }

@@ -32,13 +32,7 @@ struct ReloadRequest: Sendable {
             try? await Task.sleep(for: .milliseconds(20))
         }
         report.waitingForMajority = agreement.awaitingMajority(of: agreement.own)
-        report.warnings += levelWarnings(for: setup.live.running)
         return report
-    }
-
-    private func levelWarnings(for configuration: ClusterConfiguration) -> [String] {
-        guard let level = backplane.agreement?.featureLevel() else { return [] }
-        return NodeWarnings.ineffectiveSettings(at: level, configuration)
     }
 
     /// The dry run: reports what a reload would do, including how many clients would lose access and which data would
@@ -58,7 +52,6 @@ struct ReloadRequest: Sendable {
         if running.cluster.mode != .standalone {
             report.waitingForMajority = backplane.agreement?.awaitingMajority(of: shared) ?? []
         }
-        report.warnings += levelWarnings(for: running)
         report.losses = ReloadLosses(from: setup.live.running, agreed: backplane.agreement?.agreed, to: running).lines
         return report
     }

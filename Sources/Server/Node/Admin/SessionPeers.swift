@@ -9,8 +9,6 @@ import Primitives
 protocol SessionPeers: Sendable {
     /// How many other nodes a call occupies.
     var count: Int { get }
-    /// Returns why calls cannot be forwarded, or nil.
-    func refusal() -> ClientError?
     /// Returns the reports of all other nodes. One that does not answer in time has a report that says so.
     func ask(_ call: SessionCall, within timeout: Interval) async -> [SessionReport]
 }
@@ -24,9 +22,6 @@ extension SessionReport {
 
 /// Asks the members of a cluster over the mesh.
 struct MeshSessionPeers: SessionPeers {
-    /// The first feature level that supports these requests.
-    private static let featureLevel: UInt16 = FeatureLevel.sessionCalls
-
     let node: String
     let members: ClusterMembers
     /// Nil if the node has no peers.
@@ -34,12 +29,6 @@ struct MeshSessionPeers: SessionPeers {
 
     private var others: [String] { relay == nil ? [] : members.list.nodes.map(\.name).filter { $0 != node } }
     var count: Int { others.count }
-
-    func refusal() -> ClientError? {
-        if others.isEmpty || members.list.featureLevel >= MeshSessionPeers.featureLevel { return nil }
-        let message = "this needs feature level 3: upgrade all nodes, and see cluster.highest_feature_level"
-        return ClientError(code: 108, message: message)
-    }
 
     func ask(_ call: SessionCall, within timeout: Interval) async -> [SessionReport] {
         let request = AdminRequest(call)

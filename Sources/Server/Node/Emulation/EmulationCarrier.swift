@@ -26,12 +26,7 @@ struct MeshEmulationCarrier: EmulationCarrier {
 
     func send(_ packet: [UInt8], to peer: EmulationPeer, failed: @escaping @Sendable (EmulatedMessage.Outcome) -> Void)
     {
-        let list = members.list
-        guard list.nodes.contains(where: { $0.id == peer.id }) else { return failed(.unknownSession) }
-        guard list.featureLevel >= FeatureLevel.emulation else {
-            let remedy = "upgrade all nodes, and see cluster.highest_feature_level"
-            return failed(.unavailable("forwarding to the session's node needs feature level 4: \(remedy)"))
-        }
+        guard members.list.nodes.contains(where: { $0.id == peer.id }) else { return failed(.unknownSession) }
         guard mesh.isUp(peer.id) else { return failed(.unavailable("there is no link to the session's node")) }
         guard mesh.queuedBytes(to: peer.id) <= Self.queuedBytesMax else { return failed(.overloaded) }
         mesh.send(to: peer.id, PeerMessage.emulation(packet))

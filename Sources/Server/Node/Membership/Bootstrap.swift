@@ -26,7 +26,10 @@ final class Bootstrap: @unchecked Sendable {
     private var own: Introduction
     /// This node's name.
     private let name: String
-    private let vouchesForLevel: Bool
+    /// See `PeerVersions.refusal`. A cluster that the previous release has taken to its level has no older members.
+    private let trustsMembers: Bool
+    /// Why this node cannot found a cluster with one of the others in its file.
+    private(set) var oldFounder: String?
     /// The search has ended, and the brokers are made from what it has found.
     private var hasEntered = false
     /// Why the process is about to exit.
@@ -41,24 +44,33 @@ final class Bootstrap: @unchecked Sendable {
 
     private static let keptMax = 1024
 
-    init(search: ClusterSearch, _ storage: NodeStorage, name: String, vouchesForLevel: Bool, _ logger: Logger) {
+    init(search: ClusterSearch, _ storage: NodeStorage, name: String, gossips: Bool, _ logger: Logger) {
         self.search = search
         self.storage = storage
         self.logger = logger
         members = storage.members
         own = search.introduction
         self.name = name
-        self.vouchesForLevel = vouchesForLevel
+        trustsMembers = !gossips && storage.members?.featureLevel == FeatureLevel.oldestServed
     }
 
     /// Returns why a node is refused although it knows the secret, or nil if it is accepted.
     func refusal(_ hello: Hello) -> String? {
-        let introduction = Introduction(bits: hello.features)
+        let introduction = Introduction(hello)
         introductions[hello.node] = introduction
         if router == nil, let reason = search.refusal(of: hello.name, introduction) { return reason }
-        guard let members else { return nil }
+        let tooOld = PeerVersions.refusal(
+            of: hello.name,
+            introduction,
+            level: members?.featureLevel,
+            trustsMembers: trustsMembers
+        )
+        guard let members else {
+            if own.standing == .founding { oldFounder = oldFounder ?? tooOld }
+            return tooOld
+        }
         if introduction.isForeign(to: own) { return ClusterSearch.foreign(name, own, hello.name, introduction) }
-        return members.refusal(name: hello.name, node: hello.node)
+        return members.refusal(name: hello.name, node: hello.node) ?? tooOld
     }
 
     /// Returns the refusal for a node that was removed by force, or nil for any other node.
@@ -76,7 +88,6 @@ final class Bootstrap: @unchecked Sendable {
     /// What this node says about itself from now on. Returns the bits for its handshakes.
     func introduce(_ introduction: Introduction) -> UInt64 {
         own = introduction
-        own.vouchesForLevel = vouchesForLevel
         return own.bits
     }
 
@@ -141,9 +152,7 @@ extension Bootstrap: MeshWitness {
     func mark(of node: NodeID) -> [UInt8] { storage.watermarks.mark(of: node)?.encoded ?? [] }
 
     func objection(toOwn mark: [UInt8], knownBy peer: String) -> String? {
-        // Below feature level 3, replicas cannot be in doubt.
-        guard exitReason == nil, storage.members?.featureLevel ?? 1 >= FeatureLevel.doubtfulVotes,
-            let lack = DiskWatermark(decoding: mark).flatMap(storage.watermarks.compare)
+        guard exitReason == nil, let lack = DiskWatermark(decoding: mark).flatMap(storage.watermarks.compare)
         else { return exitReason }
         let reason = "\(peer) knows that the disk of \(name) went back in time: \(lack)"
         if hasEntered, search.loss == nil { exitInDoubt(reason) } else { search.wentBack(reason) }

@@ -14,8 +14,6 @@ struct KnownCluster: Sendable {
     let nodes: [ClusterNode]
     /// The first voters of the control group.
     let voters: [NodeID]
-    /// See `BrokerSettings.founderLevels`.
-    let founderLevels: [NodeID: UInt16]
     let isJoining: Bool
     /// A notice for operators if the directory was cloned or restored.
     let restoreNotice: String?
@@ -46,8 +44,9 @@ struct KnownCluster: Sendable {
         if let warning = directory.warning { setup.logger.warning("\(warning)") }
         if members == nil, !setup.joinsIfEmpty {
             let formed = Formation(found.founders ?? [setup.own.id: storage.identity.node], order: listed.map(\.id))
-            let list = MemberList(nodes: self.founders(formed, nil, listed))
-            try await storage.save(formed, list, levels: found.founderLevels)
+            let level = setup.configuration.foundingLevel(with: found.levelOfFounders)
+            let list = MemberList(nodes: self.founders(formed, nil, listed), featureLevel: level)
+            try await storage.save(formed, list)
             (formation, members) = (formed, list)
         }
         let standing: Introduction.Standing = members == nil ? .joining : .member
@@ -58,7 +57,6 @@ struct KnownCluster: Sendable {
                 ClusterNode(setup.own, storage.identity.node)
             ],
             voters: (formation?.expected ?? []).prefix(Broker.controlVotersMax).compactMap { formation?.members[$0] },
-            founderLevels: found.founders == nil ? storage.founderLevels : found.founderLevels,
             isJoining: formation == nil,
             restoreNotice: notice
         )
@@ -89,6 +87,18 @@ struct KnownCluster: Sendable {
             if let node = listed.first(where: { $0.id == name }) { return ClusterNode(node, id) }
             return list?.nodes.first { $0.name == name } ?? ClusterNode(id: id, name: name)
         }
+    }
+}
+
+extension ClusterConfiguration {
+    /// The highest feature level that this program supports and the file allows.
+    var allowedLevel: UInt16 { min(FeatureLevel.newest, UInt16(cluster.highestFeatureLevel)) }
+
+    /// The feature level of a new cluster. A standby starts at the lowest, and rises to that of its primary.
+    ///
+    /// - Parameter others: the highest level that the other founders allow, if there are any.
+    fileprivate func foundingLevel(with others: UInt16?) -> UInt16 {
+        RegionSettings(region).startsAsStandby ? FeatureLevel.oldestServed : min(allowedLevel, others ?? .max)
     }
 }
 

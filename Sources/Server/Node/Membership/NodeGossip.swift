@@ -75,7 +75,7 @@ final class NodeGossip: @unchecked Sendable {
             zone: own.zone,
             weight: UInt8(clamping: own.weight),
             version: BuildInfo.version,
-            featureLevel: NodeGossip.announcedLevel(node),
+            featureLevel: node.members.hasThisNode ? configuration.allowedLevel : 0,
             isJoining: !node.members.hasThisNode
         )
         let keyring = try node.storage.keyring.map { try GossipKeyring(decoding: $0) } ?? GossipKeyring(configuration)
@@ -109,11 +109,14 @@ final class NodeGossip: @unchecked Sendable {
         try gossip.join(seeds: node.setup.join + configuration.gossipSeeds + known)
     }
 
-    /// A member announces its pin, so that it counts whichever node leads. A joining node announces what it supports,
-    /// because a pin below the cluster's level must not keep it out.
-    private static func announcedLevel(_ node: NodeRuntime) -> UInt16 {
-        guard node.members.hasThisNode else { return FeatureLevel.newest }
-        return min(FeatureLevel.newest, UInt16(node.configuration.cluster.highestFeatureLevel))
+    /// The level that this node announces while it asks to join: what it supports, because a pin below the cluster's
+    /// level must not keep it out. It is 0, which no leader admits, until the node has seen the members' versions.
+    private func levelForJoining() -> UInt16 {
+        let members = checked.filter { $0.state.isLive && !$0.metadata.isJoining }.map(\.metadata)
+        if let old = members.first(where: { $0.featureLevel < FeatureLevel.oldestServed }) {
+            node.logger.endProcess(PeerVersions.tooOld(old.name))
+        }
+        return members.isEmpty ? 0 : FeatureLevel.newest
     }
 
     private static func address(_ literal: String, _ own: ClusterConfiguration.Node) -> GossipAddress? {
@@ -246,8 +249,10 @@ final class NodeGossip: @unchecked Sendable {
         // Once admitted, the node never asks to join again in this process. If it is removed from the cluster, it must
         // not be admitted again by itself.
         if metadata.isJoining, node.members.hasThisNode {
-            (metadata.isJoining, metadata.featureLevel) = (false, NodeGossip.announcedLevel(node))
+            // A member announces its pin, so that it counts whichever node leads.
+            (metadata.isJoining, metadata.featureLevel) = (false, node.configuration.allowedLevel)
         }
+        if metadata.isJoining { metadata.featureLevel = levelForJoining() }
         if metadata != gossip.node.me.metadata { gossip.update(metadata) }
     }
 

@@ -1,3 +1,4 @@
+import Broker
 import Cluster
 import ClusterConfiguration
 import NIOCore
@@ -25,6 +26,26 @@ extension Mesh {
             return { if let tls { certificates?.use(tls) } }
         }
     }
+}
+
+extension MeshIdentity {
+    init(_ setup: NodeSetup, node: NodeID, incarnation: UInt64, features: UInt64) {
+        let cluster = setup.configuration.cluster
+        self.init(
+            clusterName: cluster.name,
+            name: setup.own.id,
+            node: node,
+            incarnation: incarnation,
+            secret: Array(cluster.secret.text.utf8),
+            secondarySecret: Array(cluster.secondarySecret.text.utf8),
+            features: features,
+            featureLevel: setup.configuration.allowedLevel
+        )
+    }
+}
+
+extension Introduction {
+    init(_ hello: Hello) { self.init(bits: hello.features, toldLevel: hello.featureLevel) }
 }
 
 extension MeshSettings {

@@ -39,9 +39,7 @@ final class NodeMesh: Sendable {
         let configuration = setup.configuration
         let own = setup.own
         let search = ClusterSearch(setup, storage, now: MonotonicClock.now())
-        let vouches =
-            configuration.gossips && configuration.cluster.highestFeatureLevel >= FeatureLevel.introducedLevels
-        let bootstrap = Bootstrap(search: search, storage, name: own.id, vouchesForLevel: vouches, setup.logger)
+        let bootstrap = Bootstrap(search: search, storage, name: own.id, gossips: configuration.gossips, setup.logger)
         var settings = try MeshSettings(
             configuration.mesh,
             keepalive: configuration.liveness.keepalive,
@@ -53,12 +51,9 @@ final class NodeMesh: Sendable {
         let links = Mesh(
             shard: shard,
             identity: MeshIdentity(
-                clusterName: configuration.cluster.name,
-                name: own.id,
+                setup,
                 node: storage.identity.node,
                 incarnation: storage.watermarks.incarnation,
-                secret: Array(configuration.cluster.secret.text.utf8),
-                secondarySecret: Array(configuration.cluster.secondarySecret.text.utf8),
                 features: bootstrap.introduce(search.introduction)
             ),
             host: setup.host,
@@ -87,11 +82,7 @@ final class NodeMesh: Sendable {
         links.follow(setup, loop: shard.loop)
         let mesh = NodeMesh(links: links, bootstrap: bootstrap, loop: shard.loop, inboxes: inboxes)
         await mesh.introduce(search.introduction)
-        if let level = storage.members?.featureLevel {
-            // Older versions log a warning when they receive an inquiry, so give them time to dial first.
-            let areExpected = level >= FeatureLevel.meshInquiries
-            try await shard.loop.submit { links.inquire(after: areExpected ? .zero : .seconds(2)) }.get()
-        }
+        if storage.members != nil { try await shard.loop.submit { links.inquire(after: .zero) }.get() }
         return mesh
     }
 
@@ -109,7 +100,8 @@ final class NodeMesh: Sendable {
     struct Findings {
         /// Nil unless the cluster is new.
         var founders: [String: NodeID]?
-        var founderLevels: [NodeID: UInt16] = [:]
+        /// See `ClusterSearch.levelOfFounders`.
+        var levelOfFounders: UInt16?
         /// A loss of data on this disk that peers have reported.
         var loss: String?
     }
@@ -141,7 +133,10 @@ final class NodeMesh: Sendable {
         var hasLoss = false
         while true {
             let isMoved = storage.verdict.isClone && storage.directory.isMoved
-            let (step, search) = try await loop.submit({ [bootstrap] in bootstrap.step(isMoved: isMoved) }).get()
+            let (step, search) = try await loop.submit { [bootstrap] in
+                if let reason = bootstrap.oldFounder { throw NodeError.oldPeer(reason) }
+                return bootstrap.step(isMoved: isMoved)
+            }.get()
             if let loss = search.loss, !hasLoss {
                 hasLoss = true
                 try await storage.distrust()
@@ -150,7 +145,7 @@ final class NodeMesh: Sendable {
             }
             switch step {
             case .enter: return Findings(loss: search.loss)
-            case .found(let founders): return Findings(founders: founders, founderLevels: search.featureLevels)
+            case .found(let founders): return Findings(founders: founders, levelOfFounders: search.levelOfFounders)
             case .refuse(let reason):
                 throw NodeError.refused(reason, directory: WorkingDirectory.absolute(setup.own.dataDirectory))
             case .wait(let names):

@@ -17,7 +17,7 @@ import Sessions
 /// Runs the reader of one `[[postgres_outbox]]` on the shard of its room for failed rows. Confined to that shard's
 /// loop, except for `start`, `stop` and `sample`.
 final class NodeOutbox: @unchecked Sendable {
-    /// A starting node does not know the cluster's feature level yet.
+    /// A starting node does not know its cluster yet.
     private static let patience = Interval.seconds(5)
 
     let section: PostgresOutboxSection
@@ -93,8 +93,7 @@ final class NodeOutbox: @unchecked Sendable {
         let figures = reader.figures
         var problem: String?
         if isOwner {
-            problem =
-                figures.isReading ? nil : "it needs feature level 5, rooms that are not in Redis, and a free session"
+            problem = figures.isReading ? nil : "it needs rooms that are not in Redis, and a free session"
         } else if runtime.broker.acceptsWrites {
             problem = ownerCheck.problem(with: runtime.broker.owner(of: reader.settings.failedRoom), at: now)
         }

@@ -20,7 +20,6 @@ struct NodeTakeoverHost: TakeoverHost {
     var configuration: ClusterConfiguration { node.configuration }
     var members: [ClusterNode] { node.members.list.nodes }
 
-    func featureLevel() async -> UInt16 { await node.takeover.featureLevel() }
     func isClusterHealthy() async -> Bool { await report.status().health?.healthy ?? true }
     func source() async -> (any TakeoverSource)? { await node.takeover.bridge() }
     func record() async -> Takeover? { await node.takeover.record() }

@@ -4,11 +4,11 @@ import RedisAdapter
 import RedisBackplane
 import Sessions
 
-/// Publishes the packets of `EmulationRelay` to the other node's probe channel, which every ACL has to allow.
+/// Publishes the packets of `EmulationRelay` to the other node's probe channel.
 ///
 /// Confined to shard 0's loop.
 final class RedisEmulationCarrier: EmulationCarrier, @unchecked Sendable {
-    /// Makes a packet look like a call of `RedisSessionPeers`, with a method that earlier versions ignore.
+    /// A packet has the form of a call of `RedisSessionPeers`.
     private static let header: [UInt8] = {
         var writer = ByteWriter([RedisNames.callMark] + [UInt8](repeating: 0, count: 16))
         writer.writeString("emulation")

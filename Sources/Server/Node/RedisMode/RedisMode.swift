@@ -40,9 +40,6 @@ extension NodeService {
             settings.nodeSubscriptions = setup.usage.subscriptions
             let gateway = GatewayConfiguration(setup, node: identity, shard: shard.index)
             let hub = Hub(settings: settings, now: MonotonicClock.now())
-            // Redis mode has no feature levels, and stores authors and attempts in a way that earlier versions
-            // tolerate.
-            hub.tracksAuthorsAndAttempts = true
             return RedisShard(
                 shard: shard,
                 hub: hub,
@@ -116,7 +113,7 @@ extension NodeService {
         try await loops[0].loop.submit {
             adapter.onCall = { call, isScoped in
                 if let packet = RedisEmulationCarrier.packet(in: call) { return emulation.receive(packet) }
-                peers.receive(call, isScoped: isScoped, sessions, revocations)
+                if isScoped { peers.receive(call, sessions, revocations) }
             }
         }.get()
         let probes = runtimes.map { ShardProbe($0.gateway, hub: $0.hub, shards: loops.count) }

@@ -70,11 +70,11 @@ final class RedisRevocations: Sendable {
         let (silent, absent) = await peers.announceRevocation() ?? (["the other nodes"], [])
         guard silent.isEmpty else {
             return .refused(
-                "the change is stored, but \(silent.joined(separator: ", ")) did not confirm it: only nodes that run "
-                    + "0.4.0 or newer in Redis mode apply it, as soon as they reach Redis"
+                "the change is stored, but \(silent.joined(separator: ", ")) did not confirm it: a node applies it "
+                    + "as soon as it reaches Redis"
             )
         }
-        return .done(RevocationReport(unreached: absent, isListComplete: true).json())
+        return .done(RevocationReport(unreached: absent).json())
     }
 
     /// Returns once all shards enforce what is in Redis. Calls may overlap.

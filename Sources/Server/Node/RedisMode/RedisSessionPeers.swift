@@ -16,9 +16,6 @@ final class RedisSessionPeers: SessionPeers {
     /// The TTL of a reply stream, in milliseconds, in case the caller has stopped waiting.
     private static let answerLife: UInt64 = 5000
     private static let answersAtOnce = 1024
-    /// The top 24 bits of each call's number. Version 0.3.0 has random bits there, so a node can tell its calls from
-    /// the duplicates that are only meant for it.
-    private static let numberTag: UInt64 = 0x73_636f
     /// Asks a node to read the revocations now.
     private static let revocationsMethod = "revocations"
 
@@ -41,8 +38,6 @@ final class RedisSessionPeers: SessionPeers {
 
     var count: Int { 0 }
 
-    func refusal() -> ClientError? { nil }
-
     func ask(_ call: SessionCall, within timeout: Interval) async -> [SessionReport] {
         guard bridge.configuration.redisPubSubEnabled else { return [] }
         guard let outcome = await ask(call.method.rawValue, Array(call.body), within: timeout) else {
@@ -62,10 +57,8 @@ final class RedisSessionPeers: SessionPeers {
         within timeout: Interval
     ) async -> (reports: [SessionReport], silent: [String], absent: [String])? {
         let end = MonotonicClock.now() + timeout
-        let scope = await scope()
-        let tag = scope == nil ? 0 : RedisSessionPeers.numberTag
-        let number = tag << 40 | UInt64.random(in: 0..<1 << 40)
-        guard var open = try? await send(method, body, number, in: scope) else { return nil }
+        let number = UInt64.random(in: 0..<UInt64.max)
+        guard var open = try? await send(method, body, number) else { return nil }
         // A node that is reconnecting to Redis has clients, but no channel.
         let absent = bridge.configuration.nodes.map(\.id).filter { $0 != node && !open.contains($0) }
         var reports: [UInt64: SessionReport] = [:]
@@ -88,19 +81,11 @@ final class RedisSessionPeers: SessionPeers {
         return (Array(reports.values), open, absent)
     }
 
-    /// Nil if this node may not use call channels. It then behaves like version 0.3.0.
-    private func scope() async -> String? { await bridge.status().isCallChannelDenied ? nil : deployment }
-
-    private func targets(in scope: String?) async throws -> [CallAudience.Target]? {
+    /// Returns the name of each process that has to answer.
+    private func send(_ method: String, _ body: [UInt8], _ number: UInt64) async throws -> [String]? {
         let listing = try await bridge.ask([CallAudience.listing(names)]).first
         guard let audience = CallAudience(names, listing: listing) else { return nil }
-        return audience.targets(in: scope, replies: try await bridge.ask(audience.queries), at: WallClock.now())
-    }
-
-    /// Returns the name of each process that has to answer.
-    private func send(_ method: String, _ body: [UInt8], _ number: UInt64, in scope: String?) async throws -> [String]?
-    {
-        guard let targets = try await targets(in: scope) else { return nil }
+        let targets = audience.targets(in: deployment, replies: try await bridge.ask(audience.queries))
         var question = ByteWriter([RedisNames.callMark])
         question.write(identity)
         question.write(number)
@@ -117,7 +102,7 @@ final class RedisSessionPeers: SessionPeers {
 
     /// Answers a call that has arrived on this node's channel. If too many are open, it gets no answer, and its sender
     /// names this node as unreached.
-    func receive(_ question: [UInt8], isScoped: Bool, _ sessions: ClusterSessions, _ revocations: RedisRevocations) {
+    func receive(_ question: [UInt8], _ sessions: ClusterSessions, _ revocations: RedisRevocations) {
         let isTaken = answering.withLock { count in
             guard count < RedisSessionPeers.answersAtOnce else { return false }
             count += 1
@@ -125,17 +110,12 @@ final class RedisSessionPeers: SessionPeers {
         }
         guard isTaken else { return }
         Task {
-            await answer(question, isScoped: isScoped, sessions, revocations)
+            await answer(question, sessions, revocations)
             answering.withLock { $0 -= 1 }
         }
     }
 
-    private func answer(
-        _ question: [UInt8],
-        isScoped: Bool,
-        _ sessions: ClusterSessions,
-        _ revocations: RedisRevocations
-    ) async {
+    private func answer(_ question: [UInt8], _ sessions: ClusterSessions, _ revocations: RedisRevocations) async {
         let call = try? question.decoded { (reader) throws(DecodeError) in
             _ = try reader.readByte()
             return (
@@ -145,18 +125,12 @@ final class RedisSessionPeers: SessionPeers {
             )
         }
         guard let call, call.asker != identity else { return }
-        if !isScoped, let scope = await scope() {
-            // A call of version 0.3.0 does not say where it comes from. It counts while this deployment has such nodes.
-            guard call.number >> 40 != RedisSessionPeers.numberTag, let targets = try? await targets(in: scope),
-                targets.contains(where: \.isLegacy)
-            else { return }
-        }
         let method = String(decoding: call.method, as: UTF8.self)
         let report: [UInt8]?
         if method == RedisSessionPeers.revocationsMethod {
             report = (try? await revocations.refresh()).map { SessionReport().encoded() }
         } else {
-            report = await sessions.answerPeer(method, call.body, withRoundTrips: isScoped)
+            report = await sessions.answerPeer(method, call.body, withRoundTrips: true)
         }
         guard let report else { return }
         var answer = ByteWriter()

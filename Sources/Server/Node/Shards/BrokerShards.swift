@@ -28,7 +28,6 @@ struct BrokerShards: Sendable {
                 shared: node.agreement.own
             )
             settings.isJoining = cluster.isJoining
-            settings.founderLevels = cluster.founderLevels
             settings.run = node.setup.run
             settings.region = RegionSettings(node.configuration.region)
             settings.nodeSyncs = node.setup.usage.syncs
@@ -40,7 +39,7 @@ struct BrokerShards: Sendable {
             settings.doubt = node.storage.directory.record.doubt
             // A group that is missing from an old image may have been added after the image was taken.
             settings.hasLostRecords = node.storage.hasLostRecords || settings.doubt == .all
-            settings.agreedFeatureLevel = node.storage.members?.featureLevel ?? 1
+            settings.agreedFeatureLevel = cluster.members.featureLevel
             // In a single-node cluster, the node's configuration takes effect immediately.
             if let members = node.storage.members, members.nodes.count > 1 { settings.lastAgreed = node.storage.agreed }
             let broker = try Broker(

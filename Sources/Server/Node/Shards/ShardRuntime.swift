@@ -119,6 +119,7 @@ final class ShardRuntime: @unchecked Sendable {
         broker.directLog = self
         broker.hub.inFlight.share(commands: node.inFlight.commands, bytes: node.inFlight.bytes)
         broker.hub.follow(node.takeover.firstRoute)
+        gateway.namesSenders = true
         gateway.start()
         resp.start()
         forwarders = ShardForwarders(node.configuration, broker, gateway, node.events, node.logger)
@@ -179,8 +180,6 @@ final class ShardRuntime: @unchecked Sendable {
             node.takeover.tick(now, self)
             node.storage.heldLog.tick(now, freeBytes: node.disk.free)
         }
-        gateway.namesSenders = broker.featureLevel >= FeatureLevel.senderNames
-        gateway.describesSenders = broker.featureLevel >= FeatureLevel.senderInfo
         probe.tick(now)
         retryDisk(now)
         checkDisk(now)

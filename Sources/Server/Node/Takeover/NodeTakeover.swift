@@ -146,8 +146,6 @@ final class NodeTakeover: @unchecked Sendable {
         await onLoop { [self] in $1.resume(returning: announcedRoute == .cluster ? nil : redis) }
     }
 
-    func featureLevel() async -> UInt16 { await onLoop { $1.resume(returning: $0.broker.featureLevel) } }
-
     /// Replaces the record, if it still is `expected`.
     func replace(_ expected: Takeover, by wanted: Takeover?) async -> NodeRecords.Outcome {
         await onLoop { [self] runtime, continuation in

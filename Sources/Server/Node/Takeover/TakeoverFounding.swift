@@ -23,6 +23,7 @@ package enum TakeoverFounding {
                 partitions: configuration.cluster.partitions,
                 keyPartitions: configuration.keys.partitions,
                 replicationFactor: configuration.replicationFactor,
+                featureLevel: configuration.allowedLevel,
                 time: time
             )
             let identity = try directory.found(cluster, in: store, after: 0)

@@ -98,7 +98,6 @@ package struct HealthMetrics {
 
 /// The share of their limits that the Redis users and the token revocations (`ClusterRecords`) take.
 package struct RecordUsage {
-    /// Below feature level 6, this includes the revocations.
     var users: Double
     var revocations: Double
 

@@ -263,7 +263,7 @@ package struct NodeCauses {
     /// Warns when the cluster's Redis users or token revocations (`ClusterRecords`) are near their limits.
     package func records(_ usage: RecordUsage) -> [Cause] {
         [
-            (usage.users, "1 MiB for Redis users, which revocations share below feature level 6"),
+            (usage.users, "1 MiB for Redis users"),
             (usage.revocations, "1,000,000 revoked users, or 64 MiB of their names"),
         ].filter { $0.0 > 0.8 }.map { share, limit in
             Cause(.warning, "The cluster uses \(Int(share * 100)) % of its limit of \(limit)", see: "RecordsNearLimit")

@@ -375,7 +375,7 @@ package enum NodeMetrics {
             Metric(
                 "copies_missing",
                 .gauge,
-                "Missing or lagging replicas in the cluster, control group included. Absent below feature level 3."
+                "Missing or lagging replicas in the cluster, control group included."
             ) { $0.missingCopies.map(Double.init) },
             .gauge("rooms", "Stored rooms in this node's replicas.") { $0.partitions.sum(\.rooms) },
             .gauge("rooms_bytes", "Approximate size of the messages retained on this node.") {

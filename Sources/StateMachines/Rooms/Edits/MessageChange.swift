@@ -122,16 +122,13 @@ package enum ChangeRefusal: UInt8, Sendable {
     case tooManyErasures
     /// The message has the tag that keeps its sender from changing it. Since feature level 6.
     case locked
-    /// A client has tried to replace tags, or the cluster is below feature level 6. The log never decides these.
-    case tagsFromClient, tagsUnsupported
+    /// A client has tried to replace tags. The log never decides this.
+    case tagsFromClient
     /// The owner could not read the message from the log in time. Since feature level 6.
-    case loading
+    case loading = 17
     /// An erasure names an expired offset that may have been a change to a retained message, whose offset the outcome
     /// has. Since feature level 6.
     case mayBeChange
-    /// Stands for `expired` below feature level 6, where the log gives that answer for a retained message too, if the
-    /// message is not folded. The log never decides this.
-    case expiredOrUnfolded
 }
 
 extension PublishCommand {
@@ -140,15 +137,5 @@ extension PublishCommand {
     package init(_ room: RoomName, changing message: MessageBody, _ terms: ChangeTerms, by author: Author) {
         self.init(room: room, body: message.encoded()[...], author: author)
         changeTerms = terms
-    }
-
-    /// The command for a cluster below feature level 6. Nil if it replaces tags.
-    package var withoutEditor: PublishCommand? {
-        guard changeTerms != nil, var message = try? MessageBody(decoding: body) else { return self }
-        guard message.change?.replacesTags != true else { return nil }
-        message.change?.editor = nil
-        var command = self
-        command.body = message.encoded()[...]
-        return command
     }
 }

@@ -86,12 +86,6 @@ final class FollowSource {
         do { client = try BlockingRedisClient(endpoint) } catch { throw .interrupted("\(endpoint.name): \(error)") }
         _ = try client.require("HELLO", "3", "SETNAME", "vencejo-export")
         guard try client.info("redis_mode") == "standalone" else { throw .fatal("--from must be a node's resp_port") }
-        // Below feature level 6, owners do not report changes of consumer groups, so the export would miss them.
-        // SUNIONCARD needs the same level, and serves here only to test for it.
-        let probe = try? client.ask("SUNIONCARD", "0", "level")
-        if let error = probe?.errorText, error.hasPrefix("TRYAGAIN") || error.hasPrefix("ERR unknown") {
-            throw .fatal("--follow needs feature level 6. Upgrade the cluster first")
-        }
         clusterID = try client.info("vencejo_cluster_id")
         guard !clusterID.isEmpty else { throw .interrupted("\(client.endpoint.name) does not know its cluster yet") }
         _ = try client.require("CLIENT", "TRACKING", "ON", "BCAST")

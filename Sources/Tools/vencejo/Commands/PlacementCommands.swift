@@ -104,7 +104,7 @@ struct RevokeCommand: AsyncParsableCommand {
             undo
             ? "the tokens of \(user) are accepted again" + (nodes.map { " on \($0)" } ?? "")
             : "\(user) needs a new token on \(nodes ?? "all nodes")"
-        Output.line(result + (report.unconfirmed == false ? "" : " (not confirmed: that needs feature level 6)"))
+        Output.line(result)
     }
 }
 

@@ -31,7 +31,7 @@ struct QuotasCommand: AsyncParsableCommand {
         guard !report.uncounted.isEmpty else { return }
         Output.error(
             "vencejo: the clients of \(report.uncounted.joined(separator: ", ")) are not counted: all nodes must be "
-                + "reachable, at feature level 4, and have the quotas in their files"
+                + "reachable, and have the quotas in their files"
         )
         throw ExitCode.failure
     }

@@ -215,22 +215,15 @@ struct ClusterSurvey {
         }
     }
 
-    /// True if every member answers, and none knows of a detour, or of a replica that is missing or differs. Nodes
-    /// below feature level 3 cannot know, so there all members have to be ready.
-    ///
-    /// A node of feature level 1 answers on its own machine only. During an upgrade from there, it is enough that
-    /// others see it up.
+    /// True if every member answers, and none knows of a detour, or of a replica that is missing or differs. A node
+    /// that counts no replicas has to be ready.
     static func isWhole(_ answers: [Answer]) -> Bool {
         let reports = answers.compactMap(\.report)
         guard clusters(reports).count <= 1, !reports.contains(where: { $0.health?.hasConflict == true }) else {
             return false
         }
-        let isUpgrade = !reports.isEmpty && reports.allSatisfy { $0.featureLevel == Int(FeatureLevel.initial) }
         return answers.allSatisfy { answer in
-            guard let report = answer.report else {
-                return isUpgrade
-                    && reports.allSatisfy { $0.nodes.contains { $0.name == answer.node.id && $0.state == "up" } }
-            }
+            guard let report = answer.report else { return false }
             if report.mode == "redis", report.health?.healthy == false { return false }
             if report.health?.hasDetour == true { return false }
             return report.health?.missingCopies.map { $0 == 0 } ?? report.ready

@@ -38,7 +38,7 @@ struct Attribution {
                 user: identity.user[...],
                 client: client()[...],
                 info: identity.info[...],
-                roomInfo: edge.describesSenders ? roomInfo()[...] : []
+                roomInfo: roomInfo()[...]
             )
         }
         // Without a sender, the message would look like one from a backend, which may name any user.

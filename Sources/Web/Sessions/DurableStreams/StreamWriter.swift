@@ -154,32 +154,16 @@ final class StreamWriter {
         // A refusal would no longer be the truth.
         request.client = nil
         if !keys.isEmpty { command.keys = command.messages.indices.map { keys[$0] ?? [] } }
-        send(command, pass)
-    }
-
-    private func send(_ command: StreamCommand, _ pass: RoomPass) {
         guard let token = token(then: { [self] in stored($0, pass) }) else { return }
-        if command.messages.count == self.command.messages.count {
-            edge.diagnostics.publishes?.expect(token, from: caller.identity, via: StreamEndpoint.transport)
-        }
-        edge.rooms.perform(token, pass) { .stream($0, command) }
-    }
-
-    /// Below feature level 6, only ordinary publishes have idempotency keys. They follow an empty append, which checks
-    /// the stream. No other write can be split like that.
-    private var publishesSingly: Bool {
-        !keys.isEmpty && command.keys.isEmpty && command.action != .create && !command.closes
-            && command.producer == nil && command.writerSequence.isEmpty
+        edge.diagnostics.publishes?.expect(token, from: caller.identity, via: StreamEndpoint.transport)
+        edge.rooms.perform(token, pass) { [command] in .stream($0, command) }
     }
 
     private func stored(_ result: StreamFeed.WriteResult, _ pass: RoomPass) {
         switch result {
-        case .success(.stream(var receipt)):
-            if publishesSingly, receipt.isClosed { receipt.verdict = .closed }
+        case .success(.stream(let receipt)):
             switch receipt.verdict {
-            case .applied, .unchanged:
-                edge.gate.audit(access)
-                if publishesSingly { return publish(command.messages[...], pass) }
+            case .applied, .unchanged: edge.gate.audit(access)
             case .forbidden: edge.gate.record(.backendOnly, of: access)
             default: edge.gate.audit(access, conflict: "\(receipt.verdict)")
             }
@@ -187,11 +171,6 @@ final class StreamWriter {
         case .success(let other):
             edge.gate.audit(access, conflict: "conflict")
             StreamFailure(.refused(other)).send(to: request)
-        case .failure(.operationsUnsupported) where !command.keys.isEmpty:
-            command.keys = []
-            var older = command
-            if publishesSingly { older.messages = [] }
-            send(older, pass)
         case .failure(.operationsUnsupported): storeWithoutState(pass)
         case .failure(let error):
             // The write may have been stored.
@@ -246,7 +225,7 @@ final class StreamWriter {
 
     // MARK: Rooms without stream state
 
-    /// In Redis mode and below feature level 4, every stored room is an open JSON stream.
+    /// In Redis mode, every stored room is an open JSON stream.
     private func storeWithoutState(_ pass: RoomPass) {
         let isPlain =
             command.options == StreamOptions() && !command.closes && command.producer == nil
@@ -260,10 +239,8 @@ final class StreamWriter {
             let metadata = RoomPass(exempt: .followUp, room)
             StreamReader(request, StreamQuery(), metadata, by: caller, grant: nil, isPublic: false).start()
         default:
-            let reason = """
-                only JSON appends without producer headers, Stream-Seq or Stream-Closed are available in Redis mode, \
-                and in a cluster below feature level 4
-                """
+            let reason =
+                "only JSON appends without producer headers, Stream-Seq or Stream-Closed are available in Redis mode"
             edge.gate.audit(access, conflict: "notImplemented")
             fail(.notImplemented, reason)
         }

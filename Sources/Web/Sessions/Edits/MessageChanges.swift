@@ -98,17 +98,9 @@ extension ChangeRefusal {
         case .notOwn: return denied("not_own", "only the signed-in user who sent a message may change it")
         case .locked: return denied("locked", "the message is locked, so only backends may change it")
         case .tagsFromClient: return denied("backends_only", "only backends and the publish hook may set new_tags")
-        case .tagsUnsupported: return error(108, "unsupported", "not available: new_tags needs feature level 6")
         case .wrongEpoch: return error(112, "wrong_epoch", "wrong epoch: the room has started a new history")
         case .unknown: return error(107, "unknown_message", "unknown message: the room has not reached this offset")
         case .expired: return error(107, "expired", "message expired: it is no longer retained")
-        case .expiredOrUnfolded:
-            return error(
-                107,
-                "expired",
-                "message expired, or it cannot be changed below feature level 6: it is older than editable = true, or "
-                    + "was dropped from memory (see vencejo status)"
-            )
         case .loading: return error(111, "loading", "try again: the room's earlier messages are still being loaded")
         case .notAMessage:
             return error(107, "not_a_message", "not a message: this is the offset of a change; use that of its message")

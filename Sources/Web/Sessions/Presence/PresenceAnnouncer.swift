@@ -131,11 +131,6 @@ extension PresenceMember {
 extension PresenceError {
     var clientError: ClientError {
         switch self {
-        case .featureLevel:
-            ClientError(
-                code: 108,
-                message: "presence needs feature level 3: upgrade all nodes, and see cluster.highest_feature_level"
-            )
         case .noQuorum: RequestError.noQuorum.clientError
         case .busy: RequestError.busy.clientError
         case .timeout:

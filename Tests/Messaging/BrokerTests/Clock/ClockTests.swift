@@ -184,7 +184,6 @@ import Testing
     @Test("one node's clock is an hour off: keys live as long as they should, whoever owns them", arguments: [1, -1])
     func wrongClock(direction: Int64) throws {
         let cluster = try MiniCluster(partitions: 2) { $0.keyPartitions = 1 }
-        cluster.announceLevels([1: 2, 2: 2, 3: 2])
         cluster.ahead[NodeID(2)] = direction * Self.hour
         cluster.run(milliseconds: 5000)
         try make(1, ownKeysOf: cluster)
@@ -225,13 +224,12 @@ import Testing
     @Test("in a log that is an hour ahead, a lock lives no longer than four thirds of its time to live")
     func logAhead() throws {
         let cluster = try MiniCluster(partitions: 2) { $0.keyPartitions = 1 }
-        cluster.ahead[NodeID(2)] = Self.hour
+        for node in cluster.ids { cluster.ahead[node] = Self.hour }
         cluster.run(milliseconds: 2000)
-        // Before the feature level owners go by their own clocks.
         try make(2, ownKeysOf: cluster)
         #expect(ask(cluster, "SET old x EX 60") == "+OK")
-        cluster.announceLevels([1: 2, 2: 2, 3: 2])
-        cluster.run(milliseconds: 2000)
+        cluster.ahead = [:]
+        cluster.run(milliseconds: 5000)
         try make(1, ownKeysOf: cluster)
         #expect(cluster.broker(1).status().logTimeLead > .seconds(3500))
         #expect(ask(cluster, "SET lock x EX 30") == "+OK")
@@ -245,7 +243,6 @@ import Testing
     @Test("a node that starts with a wrong clock and is made an owner at once writes the cluster's time")
     func restartedOwner() throws {
         let cluster = try MiniCluster(partitions: 2) { $0.keyPartitions = 1 }
-        cluster.announceLevels([1: 2, 2: 2, 3: 2])
         cluster.run(milliseconds: 5000)
         try make(1, ownKeysOf: cluster)
         #expect(ask(cluster, "SET session x EX 1800") == "+OK")
@@ -268,11 +265,10 @@ import Testing
 
     @Test("what is written in the first moment of a new cluster has the cluster's time, whoever owns it")
     func formation() throws {
-        let cluster = try MiniCluster(partitions: 8) { $0.gossips = true }
+        let cluster = try MiniCluster(partitions: 8)
         cluster.ahead[NodeID(2)] = Self.hour
         let clients = (1...3).map { MiniClient(cluster, on: $0) }
         for round in 0..<100 {
-            if round == 40 { cluster.announceLevels([1: 2, 2: 2, 3: 2]) }
             for (row, client) in clients.enumerated() { client.publish("room-\(round % 8 + row)", "x") }
             cluster.run(milliseconds: 10)
         }
@@ -280,22 +276,5 @@ import Testing
         MiniClient.deliver(cluster, clients)
         #expect(clients.allSatisfy { $0.published.count == 100 })
         for number in 1...3 { #expect(cluster.broker(number).status().logTimeLead < .seconds(1), "node \(number)") }
-    }
-
-    @Test("at the lower level nothing is sent that an older node cannot read")
-    func olderNodes() throws {
-        let cluster = try MiniCluster(partitions: 2)
-        var pulses = 0
-        cluster.isLost = { _, _, message in
-            if case .pulse = message { pulses += 1 }
-            return false
-        }
-        cluster.run(milliseconds: 5000)
-        cluster.broker(1).onDisk(.full)
-        cluster.run(milliseconds: 2000)
-        #expect(pulses == 0)
-        cluster.announceLevels([1: 2, 2: 2, 3: 2])
-        cluster.run(milliseconds: 5000)
-        #expect(pulses > 0)
     }
 }

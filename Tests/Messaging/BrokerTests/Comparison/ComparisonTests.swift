@@ -20,7 +20,6 @@ import Testing
             $0.comparisonInterval = .seconds(2)
             $0.scrubInterval = scrub
         }
-        cluster.announceLevels(Dictionary(uniqueKeysWithValues: (1...nodes).map { ($0, 3) }))
         cluster.run(milliseconds: 3000)
         let client = MiniClient(cluster, on: 1)
         for number in 0..<20 {

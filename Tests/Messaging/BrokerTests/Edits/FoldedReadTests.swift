@@ -91,14 +91,12 @@ private final class FoldingClient {
 
 @Suite(.ownThread(nice: 5)) struct FoldedReadTests {
     /// Pages have two messages, and rooms retain ten.
-    private func start(level: UInt16 = FeatureLevel.edits, memory: Int = 1 << 20) throws -> MiniCluster {
+    private func start(memory: Int = 1 << 20) throws -> MiniCluster {
         let policy = NamespacePolicy(prefix: Array("doc:".utf8), retentionCount: 10, edits: EditRules())
         let cluster = try MiniCluster(partitions: 1) { (settings: inout BrokerSettings) in
             settings.hub.namespaces = NamespaceTable([policy])
             settings.hub.historyLimit = 2
             settings.foldedBytesPerPartition = memory
-            settings.featureLevel = level
-            settings.agreedFeatureLevel = level
         }
         cluster.run(milliseconds: 2000)
         return cluster
@@ -122,7 +120,7 @@ private final class FoldingClient {
         arguments: [false, true]
     )
     func following(spills: Bool) throws {
-        let cluster = try spills ? start(level: FeatureLevel.spilledFolds, memory: 0) : start()
+        let cluster = try spills ? start(memory: 0) : start()
         let owner = try #require(cluster.owner(of: "doc:a"))
         let others = [1, 2, 3].filter { $0 != owner }
         let (writer, reader) = (FoldingClient(cluster, on: others[0]), FoldingClient(cluster, on: others[1]))
@@ -145,7 +143,7 @@ private final class FoldingClient {
 
     @Test("changes to spilled messages keep their order among a client's publishes, and every replica frees the memory")
     func spilled() throws {
-        let cluster = try start(level: FeatureLevel.spilledFolds, memory: 0)
+        let cluster = try start(memory: 0)
         let (writer, reader) = (FoldingClient(cluster, on: 1), FoldingClient(cluster, on: 2))
         for text in ["a", "b"] { writer.post(text) }
         writer.wait()
@@ -234,21 +232,15 @@ private final class FoldingClient {
         #expect(client.texts == [1: "ab"])
     }
 
-    @Test("changes and folded reads need feature level 5 and an editable namespace", arguments: [UInt16(4), 5])
-    func refusals(level: UInt16) throws {
-        let client = FoldingClient(try start(level: level), on: 1)
-        let room = level == 4 ? FoldingClient.room : RoomName("other")
+    @Test("changes and folded reads need an editable namespace")
+    func refusals() throws {
+        let client = FoldingClient(try start(), on: 1)
+        let room = RoomName("other")
         client.append("1", to: 1, in: room)
         client.follow(in: room)
         client.hub.foldedHistory(client.token, room: room, since: nil, limit: 1, reverse: false)
         client.wait()
-        let error: RequestError = level == 4 ? .editsUnsupported : .refused(.changeRefused(.notEditable))
+        let error: RequestError = .refused(.changeRefused(.notEditable))
         #expect(client.errors == [error, error, error])
-        var replica = PartitionState(partition: PartitionID(0))
-        var effects: [PartitionState.Effect] = []
-        for entry in client.cluster.log(1, GroupID(partition: PartitionID(0))) where entry.kind == .command {
-            try replica.apply(index: entry.index, data: entry.data, into: &effects)
-        }
-        #expect(replica.mayHaveChanges == (level == 5), "older nodes must be able to read the log")
     }
 }

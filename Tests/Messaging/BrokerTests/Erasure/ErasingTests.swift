@@ -11,13 +11,13 @@ import Testing
 struct ErasingTests {
     private static let group = GroupID(partition: PartitionID(0))
 
-    private func start(level: UInt16 = FeatureLevel.newest) throws -> MiniCluster {
+    private func start() throws -> MiniCluster {
         let cluster = try MiniCluster(nodes: 3, partitions: 1) {
             $0.hub.namespaces = NamespaceTable([NamespacePolicy(prefix: Array("doc:".utf8), edits: EditRules())])
             $0.tailBytesPerPartition = 0
         }
         cluster.run(milliseconds: 1000)
-        cluster.announceLevels([1: level, 2: level, 3: level])
+        cluster.announceLevels([1: FeatureLevel.newest, 2: FeatureLevel.newest, 3: FeatureLevel.newest])
         cluster.run(milliseconds: 3000)
         return cluster
     }
@@ -139,17 +139,6 @@ struct ErasingTests {
         #expect(client.received["doc:a"]?.map(\.text) == ["card", "null"])
     }
 
-    @Test("erasure is refused below feature level 5")
-    func level() throws {
-        let cluster = try start(level: 4)
-        let client = MiniClient(cluster, on: 1)
-        let command = client.perform(erasure(1))
-        cluster.run(milliseconds: 100)
-        MiniClient.deliver(cluster, [client])
-        let expected: Result<PublishOutcome, RequestError> = .failure(.editsUnsupported)
-        #expect(client.published[command] == expected)
-    }
-
     @Test("a history has its partition's number of erasures, also from another node")
     func countInHistory() throws {
         let cluster = try start()
@@ -174,17 +163,14 @@ struct ErasingTests {
         #expect(decoded == message)
     }
 
-    @Test("a starting node waits for a snapshot of rooms only from feature level 5 on", arguments: [4, 5] as [UInt16])
-    func readiness(level: UInt16) throws {
-        let cluster = try start(level: level)
+    @Test("a starting node waits for a snapshot of rooms")
+    func readiness() throws {
+        let cluster = try start()
         let owner = try #require(cluster.owner(of: "a"))
         let node = owner % 3 + 1
         let disk = cluster.disk(node)
         cluster.kill(node)
-        try cluster.revive(node, disk) { settings in
-            settings.featureLevel = level
-            settings.agreedFeatureLevel = level
-        }
+        try cluster.revive(node, disk) { $0.agreedFeatureLevel = FeatureLevel.newest }
         let raft = try #require(cluster.broker(owner).raftNode(ErasingTests.group))
         // The rest of it never arrives.
         let chunk = SnapshotChunk(
@@ -203,7 +189,7 @@ struct ErasingTests {
             cluster.run(milliseconds: 10)
         }
         cluster.run(milliseconds: 3000)
-        let expected: Readiness.Verdict = level == 5 ? .replaying(partitions: 1) : .ready
+        let expected: Readiness.Verdict = .replaying(partitions: 1)
         #expect(cluster.broker(node).status().readiness == expected)
     }
 }

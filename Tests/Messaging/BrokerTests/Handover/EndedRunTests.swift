@@ -15,9 +15,8 @@ import Testing
         return worker
     }
 
-    @Test(arguments: [FeatureLevel.newest, FeatureLevel.edits])
-    func `the workers of a node that was once away for long end with it`(level: UInt16) throws {
-        let cluster = try MiniCluster.three(level: level)
+    @Test func `the workers of a node that was once away for long end with it`() throws {
+        let cluster = try MiniCluster.three()
         let owner = try #require(cluster.keyOwner())
         let node = cluster.others(than: owner).0
         _ = block(cluster, on: node)

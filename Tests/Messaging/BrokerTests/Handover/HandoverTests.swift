@@ -74,9 +74,8 @@ import Testing
         return counts.first
     }
 
-    @Test(arguments: [FeatureLevel.newest, FeatureLevel.edits])
-    func `a new owner counts subscribers only once the live nodes have registered`(level: UInt16) throws {
-        let cluster = try MiniCluster.three(level: level)
+    @Test func `a new owner counts subscribers only once the live nodes have registered`() throws {
+        let cluster = try MiniCluster.three()
         let owner = try #require(cluster.owner(of: "lock"))
         let clients = [1, 2, 3].filter { $0 != owner }.map { MiniClient(cluster, on: $0) }
         for client in clients { client.subscribe("lock") }

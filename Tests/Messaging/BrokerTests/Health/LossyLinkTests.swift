@@ -5,9 +5,8 @@ import TestKit
 import Testing
 
 @Suite(.ownThread(nice: 5)) struct LossyLinkTests {
-    private func start(level: UInt16 = FeatureLevel.newest) throws -> MiniCluster {
+    private func start() throws -> MiniCluster {
         let cluster = try MiniCluster(nodes: 3, partitions: 8)
-        cluster.announceLevels([1: level, 2: level, 3: level])
         cluster.run(milliseconds: 6000)
         return cluster
     }
@@ -68,13 +67,6 @@ import Testing
     func oneUnaware() throws {
         let cluster = try start()
         report([1: [2, 3], 2: [1, 3]], in: cluster)
-        #expect(verdicts(cluster) == [.ready, .ready, .ready])
-    }
-
-    @Test("beside earlier releases, which report no loss, a node does not blame itself")
-    func earlierRelease() throws {
-        let cluster = try start(level: 4)
-        report([3: [1, 2]], in: cluster)
         #expect(verdicts(cluster) == [.ready, .ready, .ready])
     }
 }

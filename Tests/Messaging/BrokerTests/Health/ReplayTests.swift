@@ -8,7 +8,7 @@ import Testing
 struct ReplayTests {
     /// Restarts a follower, which gets stuck at the first slow command of its log.
     private func start(follower: Int) throws -> (scene: KeyScene, replaying: Int, other: Int) {
-        let scene = try KeyScene(level: 4) { $0.slowElements = 10 }
+        let scene = try KeyScene { $0.slowElements = 10 }
         for member in 0..<10 { _ = scene.ask("SADD large m\(member)") }
         for _ in 0..<3 { _ = scene.ask("SUNIONSTORE copy large") }
         scene.cluster.run(milliseconds: 500)

@@ -25,7 +25,6 @@ import Testing
     @Test("while a replacement node is being filled, every node reports how many replicas are missing")
     func replacedDisk() throws {
         let cluster = try MiniCluster(nodes: 3, partitions: 16)
-        cluster.announceLevels([1: 3, 2: 3, 3: 3, 4: 3])
         cluster.run(milliseconds: 3000)
         #expect(missing(cluster, [1, 2, 3]) == [0, 0, 0])
         cluster.kill(3)
@@ -49,7 +48,6 @@ import Testing
     @Test("a leader counts again after it has led, lost the lead and won it back")
     func otherOwners() throws {
         let cluster = try MiniCluster(nodes: 3, partitions: 8)
-        cluster.announceLevels([1: 3, 2: 3, 3: 3])
         cluster.run(milliseconds: 3000)
         cluster.broker(1).resign()
         cluster.run(milliseconds: 1000)
@@ -60,20 +58,10 @@ import Testing
         #expect(missing(cluster, [1, 2, 3]) == [0, 0, 0])
     }
 
-    @Test("replicas are not counted below feature level 3, because older versions lack the message")
-    func formerLevel() throws {
-        let cluster = try MiniCluster(nodes: 3, partitions: 2)
-        cluster.announceLevels([1: 3, 2: 3, 3: 2])
-        cluster.run(milliseconds: 3000)
-        #expect(cluster.broker(1).control.featureLevel == 2)
-        #expect(missing(cluster, [1, 2, 3]) == [nil, nil, nil])
-    }
-
     @Test("partitions without an owner make no node unready, but the loss of the majority does")
     func readiness() throws {
         let cluster = try MiniCluster(nodes: 5, partitions: 32)
         #expect(cluster.broker(1).status().readiness == .unplaced)
-        cluster.announceLevels([1: 3, 2: 3, 3: 3, 4: 3, 5: 3])
         cluster.run(milliseconds: 3000)
         for number in 1...5 { #expect(cluster.broker(number).status().readiness == .ready) }
         cluster.kill(4)

@@ -177,7 +177,6 @@ import Testing
 
     @Test func `a clock is reported from a skew of one second, and cleared below half of that`() throws {
         let cluster = try MiniCluster(partitions: 1)
-        cluster.announceLevels([1: 2, 2: 2, 3: 2])
         let reports = [0, 900, 1100, 600, 400, -1100].map { (skew: Int64) -> String in
             let known = cluster.events.count
             cluster.ahead[NodeID(2)] = skew

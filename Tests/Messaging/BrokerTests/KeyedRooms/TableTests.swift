@@ -14,7 +14,6 @@ import Testing
         MiniCluster, owner: Int, one: Int, other: Int
     ) {
         let cluster = try MiniCluster(partitions: 2, adjust: adjust)
-        cluster.announceLevels([1: 3, 2: 3, 3: 3])
         cluster.run(milliseconds: 3000)
         let owner = try #require(cluster.owner(of: "own"))
         return (cluster, owner, owner % 3 + 1, (owner + 1) % 3 + 1)
@@ -137,7 +136,6 @@ import Testing
             $0.vacatedDelay = .seconds(12)
         }
         cluster.skipsIdleTicks = true
-        cluster.announceLevels([1: 4, 2: 4, 3: 4])
         report("+ann chat", "-ann chat", to: cluster, at: one)
         cluster.run(milliseconds: 11_900)
         #expect(!cluster.broker(owner).isAsleep)

@@ -29,12 +29,7 @@ struct ClusterInvalidationTests {
         func home(_ key: String) -> Int { KeyShare.partition(ofSlot: HashSlot.slot(of: Array(key.utf8)), 2) }
         let ids = (0..<10_000).lazy.filter { home("user:\($0)") < home("profile:\($0)") }
         id = try #require(ids.first)
-        cluster.run(milliseconds: 3000)
-    }
-
-    private func upgrade(to level: UInt16) {
-        cluster.announceLevels([1: level, 2: level, 3: level])
-        cluster.run(milliseconds: 3000)
+        cluster.run(milliseconds: 6000)
     }
 
     @discardableResult
@@ -46,17 +41,14 @@ struct ClusterInvalidationTests {
         return client.reply(request)
     }
 
-    @Test("rules apply once all nodes support them, even at a node whose file lacks them")
-    func levels() {
-        for level in [FeatureLevel.sharedSettings, FeatureLevel.cacheInvalidation] {
-            upgrade(to: level)
-            for room in ["users", "be", nil] {
-                profile("INCR")
-                let client = MiniClient(cluster, on: 3)
-                if let room { client.publish("\(room):\(id)", "1") } else { client.execute("INCR user:\(id)") }
-                cluster.run(milliseconds: 50)
-                #expect(profile("EXISTS") == (level == FeatureLevel.sharedSettings ? ":1\r\n" : ":0\r\n"))
-            }
+    @Test("rules apply even at a node whose file lacks them")
+    func agreedRules() {
+        for room in ["users", "be", nil] {
+            profile("INCR")
+            let client = MiniClient(cluster, on: 3)
+            if let room { client.publish("\(room):\(id)", "1") } else { client.execute("INCR user:\(id)") }
+            cluster.run(milliseconds: 50)
+            #expect(profile("EXISTS") == ":0\r\n")
         }
         #expect(Set((1...3).map { cluster.broker($0).keyPartition(PartitionID(5))?.digest }).count == 1)
     }
@@ -67,7 +59,6 @@ struct ClusterInvalidationTests {
         Effort.of([2, 4, 6], thorough: Array(1...8))
     )
     func failover(byRoom: Bool, steps: Int) throws {
-        upgrade(to: FeatureLevel.cacheInvalidation)
         #expect(profile("INCR") == ":1\r\n")
         let owner = try #require(byRoom ? cluster.owner(of: "users:\(id)") : cluster.keyOwner())
         let client = MiniClient(cluster, on: owner % 3 + 1)
@@ -80,7 +71,6 @@ struct ClusterInvalidationTests {
 
     @Test("a write's reply waits a second for its invalidation, which is shown as pending until it is done")
     func pending() {
-        upgrade(to: FeatureLevel.cacheInvalidation)
         profile("INCR")
         cluster.isLost = { _, _, message in
             guard case .raft(GroupID(partition: PartitionID(5)), let raft) = message else { return false }
@@ -105,7 +95,6 @@ struct ClusterInvalidationTests {
 
     @Test("a failover does not repeat a completed invalidation")
     func completed() throws {
-        upgrade(to: FeatureLevel.cacheInvalidation)
         MiniClient(cluster, on: 1).publish("users:\(id)", "1")
         cluster.run(milliseconds: 200)
         profile("INCR")

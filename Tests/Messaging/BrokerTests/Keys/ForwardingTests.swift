@@ -57,7 +57,7 @@ struct ForwardingTests {
         arguments: [BrokerSettings.KeyAck.quorum, .owner]
     )
     func failover(ack: BrokerSettings.KeyAck) throws {
-        let scene = try KeyScene(level: FeatureLevel.keyEffects) { $0.keyAck = ack }
+        let scene = try KeyScene { $0.keyAck = ack }
         let (room, other) = try (remoteRoom("room", in: scene), remoteRoom("be:", in: scene))
         let client = scene.clients[scene.followers[0] - 1]
         client.subscribe(other)
@@ -82,7 +82,7 @@ struct ForwardingTests {
 
     @Test("a purge drops the commands that have published once their messages are stored, and is not repeated")
     func purge() throws {
-        let scene = try KeyScene(level: FeatureLevel.keyEffects)
+        let scene = try KeyScene()
         let (cluster, room) = try (scene.cluster, remoteRoom("room", in: scene))
         let partition = try #require(scene.group.partition)
         let target = cluster.broker(1).partition(of: RoomName(room))
@@ -142,7 +142,7 @@ struct ForwardingTests {
 
     @Test("messages outlast an unreachable room and their owner, in order, and hold up no other room")
     func unreachableRoom() throws {
-        let scene = try KeyScene(level: FeatureLevel.keyEffects)
+        let scene = try KeyScene()
         let room = try remoteRoom("room", in: scene)
         let partition = scene.cluster.broker(1).partition(of: RoomName(room))
         let other = try #require(
@@ -321,17 +321,5 @@ struct ForwardingTests {
             let channel = Array(name.utf8)
             #expect(stored.contains(channel) == table.deliveryClass(of: names.room(of: channel)).isLogged, "\(name)")
         }
-    }
-
-    @Test("below its feature level, the forwarding queue is unused and rooms keep their format")
-    func olderLevel() throws {
-        let scene = try KeyScene(level: FeatureLevel.keyEffects - 1)
-        #expect(scene.ask("\(ForwardingTests.script) room") == ":1\r\n")
-        #expect(scene.cluster.texts() == ["1"])
-        let broker = scene.cluster.broker(scene.owner)
-        #expect(
-            try keys(of: broker).keyspace.messages.lastNumber == 0 && !broker.forwardsFromKeys(to: RoomName("room"))
-        )
-        #expect(broker.partitionState(broker.partition(of: RoomName("room")))?.format == PartitionFormat.identity)
     }
 }

@@ -21,7 +21,7 @@ struct KeyOrderTests {
 
     @Test("the barrier of WAITAOF makes every replica sync its log, which an ordinary write does not")
     func syncBarrier() throws {
-        let scene = try KeyScene(level: 4)
+        let scene = try KeyScene()
         scene.cluster.run(milliseconds: 1000)
         for (command, syncs) in [("SET a 1", 0), (".sync", 3)] {
             scene.cluster.syncedNodes = []

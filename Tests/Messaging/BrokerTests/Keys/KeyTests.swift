@@ -33,10 +33,10 @@ struct KeyTests {
         func levels() -> [UInt16?] { (1...3).map { cluster.broker($0).keyPartition(partition)?.keyspace.level } }
         clients[0].execute("SET key value")
         cluster.run(milliseconds: 1000)
-        #expect(levels() == [1, 1, 1] && cluster.broker(1).featureLevel == 1)
-        cluster.announceLevels([1: 2, 2: 2, 3: 2])
+        #expect(levels() == [6, 6, 6] && cluster.broker(1).featureLevel == 6)
+        cluster.announceLevels([1: 7, 2: 7, 3: 7])
         cluster.run(milliseconds: 3000)
-        #expect(levels() == [2, 2, 2] && cluster.broker(1).featureLevel == 2)
+        #expect(levels() == [7, 7, 7] && cluster.broker(1).featureLevel == 7)
         let owner = try #require(cluster.keyOwner())
         let others = try #require(cluster.broker(owner).keyProgress(0)).others
         #expect(others.count == 2 && others.allSatisfy { $0.index > 0 && $0.silence < .seconds(2) })
@@ -47,39 +47,9 @@ struct KeyTests {
         #expect(try #require(cluster.broker(owner).keyProgress(0)).index < index + 5)
     }
 
-    @Test("a command waits for an owner that has not yet learned of the feature level that it needs")
-    func earlyCommands() throws {
-        let (cluster, clients) = try KeyTests.start()
-        let leader = try #require(cluster.controlLeader)
-        if cluster.keyOwner() == leader {
-            _ = clients[0].handOver()
-            cluster.run(milliseconds: 500)
-        }
-        let owner = try #require(cluster.keyOwner())
-        #expect(owner != leader)
-        cluster.isLost = { _, to, message in
-            if case .raft(.control, _) = message { to == NodeID(UInt64(owner)) } else { false }
-        }
-        cluster.announceLevels([1: 2, 2: 2, 3: 2])
-        cluster.run(milliseconds: 1000)
-        #expect(cluster.broker(leader).featureLevel == 2 && cluster.broker(owner).featureLevel == 1)
-        let client = clients[leader - 1]
-        let write = client.execute("EVAL return(redis.call('incr',KEYS[1])) 1 key")
-        let behind = client.execute("INCR key")
-        let read = client.execute("EVAL_RO return(1) 0", isReadOnly: true)
-        cluster.run(milliseconds: 100)
-        MiniClient.deliver(cluster, clients)
-        for command in [write, behind, read] { #expect(client.reply(command) == "no answer") }
-        cluster.heal()
-        cluster.run(milliseconds: 500)
-        MiniClient.deliver(cluster, clients)
-        #expect([write, behind, read].map(client.reply) == [":1\r\n", ":2\r\n", ":1\r\n"])
-    }
-
     @Test("what a script publishes reaches the rooms once, whatever their class, and all replicas ran the script")
     func scripts() throws {
         let (cluster, clients) = try KeyTests.start()
-        cluster.announceLevels([1: 2, 2: 2, 3: 2])
         cluster.run(milliseconds: 3000)
         for room in ["be:x", "x"] { clients[0].subscribe(room) }
         cluster.run(milliseconds: 20)
@@ -88,7 +58,7 @@ struct KeyTests {
         let command = clients[1].execute("EVAL \(script) 2 be:x x")
         cluster.run(milliseconds: 1000)
         MiniClient.deliver(cluster, clients)
-        #expect(clients[1].reply(command) == ":0\r\n")
+        #expect(clients[1].reply(command) == ":1\r\n")
         for room in ["be:x", "x"] { #expect(clients[0].received[room]?.map(\.text) == ["hello"], "\(room)") }
         let partition = PartitionID(UInt32(cluster.broker(1).settings.partitions))
         let states = (1...3).map { cluster.broker($0).keyPartition(partition)?.encodeSnapshot() }
@@ -191,24 +161,11 @@ struct KeyTests {
         cluster.run(milliseconds: 10)
         MiniClient.deliver(cluster, clients)
         #expect(both.map { other.reply($0).utf8.count } == [20_000_013, 20_000_013])
-        #expect(replies("SETRANGE key 39999999 x").last == ":40000000\r\n")
-        let read = replies("GET key", isReadOnly: true)
-        #expect(read[0].utf8.count == 40_000_013, "the owner's own client has it")
-        #expect(read[1] == "-ERR 40000013 bytes of replies are too many to pass between nodes at once\r\n")
-        let written = other.execute("GETDEL key")
-        cluster.run(milliseconds: 10)
-        MiniClient.deliver(cluster, clients)
-        #expect(other.reply(written) == "unknown", "the write took effect, but its reply is lost")
-        #expect(replies("EXISTS key", isReadOnly: true) == [":0\r\n", ":0\r\n"])
     }
 
-    @Test(
-        "replies to reads and writes that exceed a frame arrive in parts",
-        arguments: Effort.of([3], thorough: [2, 3] as [UInt16])
-    )
-    func inParts(level: UInt16) throws {
+    @Test("replies to reads and writes that exceed a frame arrive in parts")
+    func inParts() throws {
         let (cluster, clients) = try KeyTests.start()
-        cluster.announceLevels([1: level, 2: level, 3: level])
         cluster.run(milliseconds: 3000)
         let owner = try #require(cluster.keyOwner())
         let other = clients[owner % 3]
@@ -218,18 +175,6 @@ struct KeyTests {
             MiniClient.deliver(cluster, clients)
             return other.reply(asked).utf8.count
         }
-        // A version at feature level 2 would mistake a fourth ticket for a request to discard the replies.
-        var mostTickets = 0
-        cluster.isLost = { _, _, message in
-            if case .keyRead(let read) = message, read.batch.first == KeyBatch.Kind.part.rawValue {
-                mostTickets = max(
-                    mostTickets,
-                    read.batch.withUnsafeBytes { try? KeyBatch(decoding: $0) }?.tickets.count ?? 0
-                )
-            }
-            return false
-        }
-        defer { #expect(mostTickets == (level == 2 ? 3 : 4)) }
         // A multiple of a part's length, and another one.
         for count in [(40 << 20) - 13, 40_000_000] {
             #expect(bytes("SETRANGE key \(count - 1) x") == 11)
@@ -253,7 +198,6 @@ struct KeyTests {
     @Test("a read's long replies come in small parts, between which other commands are answered")
     func longRead() throws {
         let (cluster, clients) = try KeyTests.start()
-        cluster.announceLevels([1: 3, 2: 3, 3: 3])
         cluster.run(milliseconds: 3000)
         let other = clients[try #require(cluster.keyOwner()) % 3]
         let value = (0..<600_000).map { "\(10_000_000 + $0)" }.joined()
@@ -284,7 +228,6 @@ struct KeyTests {
             return clients[0].reply(asked)
         }
         #expect(reply("SET c:a 1") == "+OK\r\n" && reply("TTL c:a") == ":-1\r\n")
-        cluster.announceLevels([1: 2, 2: 2, 3: 2])
         cluster.run(milliseconds: 3000)
         #expect(reply("SET c:a 1") == "+OK\r\n" && reply("TTL c:a") == ":60\r\n")
         cluster.kill(try #require(cluster.keyOwner()) == 1 ? 2 : try #require(cluster.keyOwner()))
@@ -438,22 +381,6 @@ struct KeyTests {
         #expect(run("SET after value") == "+OK\r\n")
         #expect(keyspace(1)?.configuration.maxMemory == 5 << 20)
         #expect(cluster.broker(1).status().keys.maxMemory == 5 << 20)
-    }
-
-    @Test("an eviction policy that old nodes lack takes effect with the feature level that introduces it")
-    func newPolicy() throws {
-        let (cluster, _) = try ChannelTests.start {
-            $0.keyPartitions = 1
-            $0.keyMemory = MemoryLimit(bytes: 60 << 10, policy: .allKeysLFU)
-        }
-        let partition = PartitionID(UInt32(cluster.broker(1).settings.partitions))
-        func policies() -> [KeyspaceConfiguration.MemoryPolicy?] {
-            (1...3).map { cluster.broker($0).keyPartition(partition)?.keyspace.configuration.maxMemoryPolicy }
-        }
-        #expect(policies() == [.noEviction, .noEviction, .noEviction])
-        cluster.announceLevels([1: 2, 2: 2, 3: 2])
-        cluster.run(milliseconds: 3000)
-        #expect(policies() == [.allKeysLFU, .allKeysLFU, .allKeysLFU])
     }
 
     @Test(

@@ -15,7 +15,9 @@ final class KeyScene {
     var followers: [Int] { (1...3).filter { $0 != owner } }
     private var messages: [RaftMessage] = []
 
-    init(level: UInt16 = 3, _ adjust: @escaping (inout BrokerSettings) -> Void = { _ in }) throws {
+    init(level: UInt16 = FeatureLevel.oldestServed, _ adjust: @escaping (inout BrokerSettings) -> Void = { _ in })
+        throws
+    {
         (cluster, clients) = try ChannelTests.start {
             $0.keyPartitions = 1
             adjust(&$0)
@@ -107,12 +109,6 @@ struct LeaseTests {
         #expect(!scene.readsAtOnce)
         scene.cluster.run(milliseconds: 500)
         #expect(scene.takeMessages().allSatisfy { if case .heartbeat(_, 1...) = $0.body { false } else { true } })
-    }
-
-    @Test("there is no lease while a member may run a version without lease promises")
-    func olderMembers() throws {
-        let scene = try KeyScene(level: 2)
-        #expect(scene.ask("GET key", isReadOnly: true) == "$-1\r\n" && !scene.readsAtOnce)
     }
 
     @Test("nobody is elected before the lease has ended, although the links to the owner are reset", arguments: 0...2)

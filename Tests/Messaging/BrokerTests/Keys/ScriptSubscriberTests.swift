@@ -17,7 +17,7 @@ struct ScriptSubscriberTests {
 
     @Test("a script sees a subscription of any node within a second, and its end too")
     func subscription() throws {
-        let scene = try KeyScene(level: FeatureLevel.scriptSubscribers)
+        let scene = try KeyScene()
         #expect(count("news", in: scene) == ":0")
         for client in scene.clients.prefix(2) { client.subscribe("news") }
         #expect(scene.clients[2].subscribePattern("sport:*"))
@@ -30,20 +30,9 @@ struct ScriptSubscriberTests {
         #expect(["news", "sport:1"].map { count($0, in: scene) } == [":0", ":0"])
     }
 
-    @Test("below feature level 6 the result stays 0, and earlier subscriptions count once the level has risen")
-    func upgrade() throws {
-        let scene = try KeyScene(level: FeatureLevel.keyEffects)
-        scene.clients[0].subscribe("news")
-        scene.cluster.run(milliseconds: 1000)
-        #expect(count("news", in: scene) == ":0")
-        scene.cluster.announceLevels([1: 6, 2: 6, 3: 6])
-        scene.cluster.run(milliseconds: 3000)
-        #expect(count("news", in: scene) == ":1")
-    }
-
     @Test("the subscribers of a dead owner end with its lease, and those of the other nodes stay")
     func failover() throws {
-        let scene = try KeyScene(level: FeatureLevel.scriptSubscribers)
+        let scene = try KeyScene()
         let survivor = scene.followers[0]
         scene.clients[scene.owner - 1].subscribe("gone")
         scene.clients[survivor - 1].subscribe("kept")
@@ -55,7 +44,7 @@ struct ScriptSubscriberTests {
 
     @Test("a node that was forgotten during a pause lists its subscribers again")
     func pause() throws {
-        let scene = try KeyScene(level: FeatureLevel.scriptSubscribers)
+        let scene = try KeyScene()
         let away = scene.followers[0]
         scene.clients[away - 1].subscribe("news")
         scene.cluster.run(milliseconds: 500)
@@ -70,7 +59,7 @@ struct ScriptSubscriberTests {
 
     @Test("a node with more subscriptions than it lists counts for every channel, until half of them are left")
     func crowd() throws {
-        let scene = try KeyScene(level: FeatureLevel.scriptSubscribers) { $0.listedSubscriptions = 4 }
+        let scene = try KeyScene { $0.listedSubscriptions = 4 }
         for number in 1...5 { scene.clients[0].subscribe("room\(number)") }
         scene.cluster.run(milliseconds: 500)
         #expect(count("other", in: scene) == ":1")
@@ -81,7 +70,7 @@ struct ScriptSubscriberTests {
 
     @Test("a snapshot has the subscribers")
     func snapshot() throws {
-        let scene = try KeyScene(level: FeatureLevel.scriptSubscribers)
+        let scene = try KeyScene()
         scene.clients[0].subscribe("news")
         #expect(scene.clients[1].subscribePattern("sport:*"))
         scene.cluster.run(milliseconds: 500)

@@ -17,7 +17,6 @@ struct TrackingTests {
             $0.keyPartitions = 1
             adjust(&$0)
         }
-        cluster.announceLevels([1: 2, 2: 2, 3: 2])
         cluster.run(milliseconds: 3000)
         for number in trackers { cluster.broker(number).trackKeys(true) }
         cluster.settle()

@@ -22,7 +22,7 @@ import Testing
         broker.control.records.revocations[KnowledgeTests.ann] != nil
     }
 
-    @Test(arguments: [FeatureLevel.newest, FeatureLevel.edits])
+    @Test(arguments: [FeatureLevel.newest, FeatureLevel.oldestServed])
     func `a joining node opens no session before it has the records and the feature level`(level: UInt16) throws {
         let cluster = try MiniCluster.three(level: level)
         revoke(at: cluster, 1)
@@ -35,7 +35,7 @@ import Testing
         }
         #expect((10..<5000).contains(waited))
         #expect(knowsRevocation(broker))
-        #expect(broker.hub.tracksAuthorsAndAttempts && broker.hub.supportsEdits)
+        #expect(broker.hub.featureLevel == level)
     }
 
     @Test(arguments: 1...3)
@@ -52,7 +52,7 @@ import Testing
         #expect(!knowsRevocation(cluster.broker(1)))
     }
 
-    @Test(arguments: [FeatureLevel.newest, FeatureLevel.initial])
+    @Test(arguments: [FeatureLevel.newest, FeatureLevel.oldestServed])
     func `a member admits clients when it restarts without a quorum`(level: UInt16) throws {
         let cluster = try MiniCluster.three(level: level)
         let disk = cluster.disk(1)
@@ -159,16 +159,11 @@ import Testing
         let late = cluster.others(than: leader).0
         cluster.isLost = { _, to, message in message.appendGroup == .control && to == NodeID(UInt64(late)) }
         revoke(at: cluster, leader)
-        #expect(spread(cluster, from: leader) == RecordSpread(unreached: ["n\(late)"], isListComplete: true))
+        #expect(spread(cluster, from: leader) == RecordSpread(unreached: ["n\(late)"]))
         cluster.heal()
-        #expect(spread(cluster, from: leader) == RecordSpread(unreached: [], isListComplete: true))
+        #expect(spread(cluster, from: leader) == RecordSpread(unreached: []))
         cluster.kill(late)
         #expect(spread(cluster, from: leader, milliseconds: 100)?.unreached == ["n\(late)"])
-    }
-
-    @Test func `a change is not said to be confirmed while the members cannot be asked`() throws {
-        let cluster = try MiniCluster.three(level: FeatureLevel.edits)
-        #expect(spread(cluster, from: 1) == RecordSpread(unreached: [], isListComplete: false))
     }
 
     private func spread(_ cluster: MiniCluster, from number: Int, milliseconds: Int = 2100) -> RecordSpread? {

@@ -27,7 +27,6 @@ import Testing
             $0.batchBytes = 20_000
             $0.link = LinkLimits(capacity: 64 * 50_000)
         }
-        cluster.announceLevels([1: 4, 2: 4, 3: 4])
         cluster.run(milliseconds: 5000)
         owner = try #require(cluster.owner(of: "a"))
         other = owner % 3 + 1

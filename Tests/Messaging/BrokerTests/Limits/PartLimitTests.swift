@@ -78,32 +78,31 @@ import Testing
         }
         let stored = PeerMessage.publications(partition, room, epoch: 1, publications)
         let long = read(.ok(.replied(Array(repeating: 0, count: 1024))))
-        let cases: [(PeerMessage, limit: Int, beyond: PeerMessage?, belowLevel4: PeerMessage?)] = [
-            (stored, 32_000, .publications(partition, room, epoch: 1, []), stored), (long, 8000, read(.busy), long),
-            (.publications(partition, room, epoch: 0, publications), 32_000, nil, nil),
-            (.channelReply(partition, token: 1, .table(page)), 32_000, nil, nil),
-            (read(.ok(.replied([1]))), 60_000, read(.ok(.replied([1]))), read(.ok(.replied([1])))),
+        let cases: [(PeerMessage, limit: Int, beyond: PeerMessage?)] = [
+            (stored, 32_000, .publications(partition, room, epoch: 1, [])), (long, 8000, read(.busy)),
+            (.publications(partition, room, epoch: 0, publications), 32_000, nil),
+            (.channelReply(partition, token: 1, .table(page)), 32_000, nil),
+            (read(.ok(.replied([1]))), 60_000, read(.ok(.replied([1])))),
         ]
-        for (message, limit, beyond, belowLevel4) in cases {
-            func sent(behind queued: Int, level: UInt16 = 4) -> PeerMessage? {
+        for (message, limit, beyond) in cases {
+            func sent(behind queued: Int) -> PeerMessage? {
                 let limits = LinkLimits(capacity: 64_000)
                 let size = message.payloadBytes
-                let verdict = limits.judge(message, bytes: size, behind: queued, featureLevel: level) { _ in .normal }
+                let verdict = limits.judge(message, bytes: size, behind: queued) { _ in .normal }
                 switch verdict {
                 case .send: return message
                 case .replace(let notice): return notice
                 case .drop: return nil
                 }
             }
-            let results = [sent(behind: limit), sent(behind: limit + 1), sent(behind: limit + 1, level: 3)]
-            expectSame(results, [message, beyond, belowLevel4])
+            let results = [sent(behind: limit), sent(behind: limit + 1)]
+            expectSame(results, [message, beyond])
         }
     }
 
     @Test func `a long reply is kept while it is being fetched, until it is released or abandoned`() throws {
         let context = try ChannelTests.start().0.broker(1).context
-        _ = context.control.apply(.setFeatureLevel(FeatureLevel.sizedReplyParts))
-        let parts = LongReplyParts(LongReplies.Name(relay: relay, isRead: true, number: 9), featureLevel: 3)
+        let parts = LongReplyParts(LongReplies.Name(relay: relay, isRead: true, number: 9))
         func read(_ batch: ArraySlice<UInt8>) -> PendingKeyRead {
             PendingKeyRead(requester: .relay(NodeID(2), token: 9), relay: relay, batch: batch)
         }

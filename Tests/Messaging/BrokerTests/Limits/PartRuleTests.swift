@@ -89,7 +89,7 @@ import Testing
         let message = PeerMessage.publications(partition, room, epoch: 0, [])
         for (priority, limit) in [(RoomPriority.low, 16_000), (.high, 36_000)] {
             let verdicts = [limit, limit + 1].map { waiting in
-                limits.judge(message, bytes: 1, behind: waiting, featureLevel: 4) { _ in priority }
+                limits.judge(message, bytes: 1, behind: waiting) { _ in priority }
             }
             expectSame(verdicts.map { "\($0)" }, ["send", "drop"])
         }

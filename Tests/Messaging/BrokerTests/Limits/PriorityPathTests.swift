@@ -18,7 +18,7 @@ import Testing
         let owner: Int
         var other: Int { owner % 3 + 1 }
 
-        init(level: UInt16 = 4, delay: Interval = .milliseconds(25), limit: Int = 40) throws {
+        init(delay: Interval = .milliseconds(25), limit: Int = 40) throws {
             let policies = RoomPriority.allCases.flatMap {
                 [
                     NamespacePolicy(prefix: Array("\($0)".utf8), priority: $0),
@@ -30,7 +30,6 @@ import Testing
                 $0.hub.overloadDelay = delay
                 $0.pendingPublishes = limit
             }
-            cluster.announceLevels([1: level, 2: level, 3: level])
             cluster.run(milliseconds: 5000)
             owner = try #require(cluster.owner(of: "a"))
         }
@@ -51,11 +50,11 @@ import Testing
     }
 
     @Test(
-        "one node's standing queue makes the others shed, from feature level 4 and unless disabled",
-        arguments: [(4, 25, true), (3, 25, false), (4, 0, false)] as [(UInt16, UInt64, Bool)]
+        "one node's standing queue makes the others shed, unless disabled",
+        arguments: [(25, true), (0, false)] as [(UInt64, Bool)]
     )
-    func reports(level: UInt16, delay: UInt64, sheds: Bool) throws {
-        let scene = try Scene(level: level, delay: .milliseconds(delay))
+    func reports(delay: UInt64, sheds: Bool) throws {
+        let scene = try Scene(delay: .milliseconds(delay))
         let publisher = MiniClient(scene.cluster, on: scene.other)
         let link = scene.fillLink(from: scene.owner, to: scene.other % 3 + 1, bytes: \.commands)
         for _ in 0..<30 {

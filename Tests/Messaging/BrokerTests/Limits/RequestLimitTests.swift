@@ -8,7 +8,7 @@ import Testing
 
 @Suite(.ownThread(nice: 5)) struct RequestLimitTests {
     @Test func `reads of keys are limited in number and time out, at the owner and elsewhere`() throws {
-        let scene = try KeyScene(level: 2) { ($0.pendingFetches, $0.hub.requestTimeout) = (2, .milliseconds(300)) }
+        let scene = try KeyScene { ($0.pendingFetches, $0.hub.requestTimeout) = (2, .milliseconds(300)) }
         for node in [scene.owner, scene.followers[0]] {
             let isOwner = node == scene.owner
             scene.cluster.isLost = { _, _, message in
@@ -25,27 +25,24 @@ import Testing
     @Test func `publishes beyond a partition's window are refused and counted, and so is a script's to a keyed room`()
         throws
     {
-        for level in [FeatureLevel.keyEffects - 1, FeatureLevel.keyEffects] {
-            let cluster = try MiniCluster(nodes: 1, partitions: 1) {
-                $0.publishWindow = 2
-                $0.publishWindowBytes = 1000
-                $0.keyPartitions = 1
-                $0.hub.keyedRooms = KeyedRooms(names: [RoomName("table")])
-            }
-            cluster.announceLevels([1: level])
-            cluster.run(milliseconds: 4000)
-            let client = MiniClient(cluster, on: 1)
-            let commands = [1001, 600, 600, 1, 1].map { client.publish("a", String(repeating: "x", count: $0)) }
-            cluster.settle()
-            MiniClient.deliver(cluster, [client])
-            let errors = commands.map {
-                if case .failure(let error)? = client.published[$0] { error } else { nil } as RequestError?
-            }
-            expectSame(errors, [.messageTooLarge(limit: 1000), nil, .busy, nil, .busy])
-            expectSame(cluster.executeNow("EVAL redis.call('publish','table','x') 0"), "$-1\r\n")
-            expectSame(cluster.texts(in: "table"), [])
-            expectSame(cluster.broker(1).counters.publishesRefused, 3)
+        let cluster = try MiniCluster(nodes: 1, partitions: 1) {
+            $0.publishWindow = 2
+            $0.publishWindowBytes = 1000
+            $0.keyPartitions = 1
+            $0.hub.keyedRooms = KeyedRooms(names: [RoomName("table")])
         }
+        cluster.run(milliseconds: 4000)
+        let client = MiniClient(cluster, on: 1)
+        let commands = [1001, 600, 600, 1, 1].map { client.publish("a", String(repeating: "x", count: $0)) }
+        cluster.settle()
+        MiniClient.deliver(cluster, [client])
+        let errors = commands.map {
+            if case .failure(let error)? = client.published[$0] { error } else { nil } as RequestError?
+        }
+        expectSame(errors, [.messageTooLarge(limit: 1000), nil, .busy, nil, .busy])
+        expectSame(cluster.executeNow("EVAL redis.call('publish','table','x') 0"), "$-1\r\n")
+        expectSame(cluster.texts(in: "table"), [])
+        expectSame(cluster.broker(1).counters.publishesRefused, 3)
     }
 
     @Test(arguments: [true, false])
@@ -53,7 +50,6 @@ import Testing
         throws
     {
         let cluster = try MiniCluster(partitions: 1) { ($0.tailBytesPerPartition, $0.pendingFetches) = (0, 2) }
-        cluster.announceLevels([1: 2, 2: 2, 3: 2])
         cluster.run(milliseconds: 3000)
         try cluster.publishNow("x", to: "a")
         let number = try #require(cluster.owner(of: "a"))

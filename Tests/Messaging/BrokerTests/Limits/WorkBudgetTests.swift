@@ -100,13 +100,13 @@ import Testing
         #expect(scene.sum(\.tableBytes) == 0)
     }
 
-    @Test("messages expire a few rooms at a time, or a partition at a time beside older nodes", arguments: [3, 4])
-    func expiry(level: Int) throws {
-        let scene = try WorkScene(nodes: 3, partitions: 2, level: UInt16(level)) { $0.housekeeping = .seconds(1) }
+    @Test("messages expire a few rooms at a time")
+    func expiry() throws {
+        let scene = try WorkScene(nodes: 3, partitions: 2) { $0.housekeeping = .seconds(1) }
         for number in 0..<400 { scene.client.publish("short:\(number)", "x") }
         scene.cluster.settle()
         let step = scene.largestStep(of: { scene.sum(\.roomsTouched) }) { scene.cluster.run(milliseconds: 1800) }
-        #expect(level == 4 ? step < 2 * limit : step == scene.states().map(\.roomCount).max())
+        #expect(step < 2 * limit)
         #expect(scene.sum(\.retainedBytes) == 0)
         #expect(Set((1...3).map { scene.states(at: $0).map(\.digest) }).count == 1)
     }

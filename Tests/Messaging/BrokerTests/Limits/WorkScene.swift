@@ -12,18 +12,13 @@ struct WorkScene {
     let client: MiniClient
     var broker: Broker { cluster.broker(1) }
 
-    init(nodes: Int = 1, partitions: Int = 8, level: UInt16 = 4, adjust: (inout BrokerSettings) -> Void = { _ in })
-        throws
-    {
+    init(nodes: Int = 1, partitions: Int = 8, adjust: (inout BrokerSettings) -> Void = { _ in }) throws {
         cluster = try MiniCluster(nodes: nodes, partitions: partitions) {
             $0.hub.workLimit = WorkScene.limit
-            $0.featureLevel = level
             adjust(&$0)
         }
-        cluster.announceLevels(Dictionary(uniqueKeysWithValues: (1...nodes).map { ($0, level) }))
         cluster.run(milliseconds: 2000)
         client = MiniClient(cluster, on: 1)
-        try #require(broker.featureLevel == level)
     }
 
     func states(at node: Int = 1) -> [PartitionState] {

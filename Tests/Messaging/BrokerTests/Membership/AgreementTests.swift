@@ -22,7 +22,6 @@ import Testing
     ) throws -> MiniCluster {
         let cluster = try MiniCluster(nodes: nodes, partitions: partitions, adjust: adjust)
         cluster.run(milliseconds: 2000)
-        cluster.announceLevels(Dictionary(uniqueKeysWithValues: (1...nodes).map { ($0, 3) }))
         cluster.run(milliseconds: 3000)
         for number in 1...nodes { #expect(cluster.broker(number).control.agreed != nil) }
         return cluster

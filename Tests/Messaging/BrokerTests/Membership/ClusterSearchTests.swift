@@ -34,6 +34,19 @@ import Testing
         #expect(search.step(at: start) == .found(["n1": NodeID(1), "n2": NodeID(22)]))
     }
 
+    @Test func `founders agree on the highest level that all of them allow`() {
+        var search = search(.founding)
+        #expect(search.levelOfFounders == nil)
+        let founder = Introduction(standing: .founding).bits
+        search.meet("n2", NodeID(2), Introduction(bits: founder, toldLevel: 7))
+        search.meet("n3", NodeID(3), Introduction(standing: .joining))
+        #expect(search.levelOfFounders == 7, "a node that joins is no founder")
+        for pinOrPreviousRelease: UInt16? in [6, nil] {
+            search.meet("n3", NodeID(3), Introduction(bits: founder, toldLevel: pinOrPreviousRelease))
+            #expect(search.levelOfFounders == 6)
+        }
+    }
+
     @Test("a declared move needs a majority, and nobody who knows the original or a later state")
     func declaredMove() {
         let others = [NodeID(2): "n2", NodeID(3): "n3", NodeID(4): "n4"]

@@ -18,7 +18,6 @@ import Testing
 
     @Test func `an operator is told why a request is not carried out`() throws {
         let cluster = try MiniCluster(partitions: 1) { $0.hub.requestTimeout = .milliseconds(500) }
-        cluster.announceLevels([1: 3, 2: 3, 3: 3])
         cluster.run(milliseconds: 3000)
         let leader = try #require(cluster.controlLeader)
         let table = try #require(cluster.broker(1).placement)
@@ -34,12 +33,8 @@ import Testing
             (.move(PartitionID(0), table.replicas[0][0]), .refused("that node is already the preferred owner")),
             (
                 .write(.init(revision: 0, rows: [large])),
-                .refused(
-                    "the cluster's records would take more than 1048576 bytes: remove Redis users or ACL rules, "
-                        + "or reach feature level 6, where revocations do not count"
-                )
+                .refused("the cluster's records would take more than 1048576 bytes: remove Redis users or ACL rules")
             ),
-            (.region(.promote), .refused("all nodes need a newer version first (feature level 4)")),
         ]
         for (request, reply) in cases { expectSame(cluster.request(other, request), reply) }
 

@@ -22,6 +22,7 @@ import Testing
     private func found(oddFile: Int = 0, adjust: (inout BrokerSettings) -> Void = { _ in }) throws -> MiniCluster {
         let cluster = try MiniCluster(partitions: 2) {
             $0.gossips = true
+            $0.agreedFeatureLevel = FeatureLevel.newest
             $0.keyPartitions = 1
             if $0.node != NodeID(UInt64(oddFile)) { $0.keyCategories = KeyCategories([Self.profiles]) }
             adjust(&$0)
@@ -57,7 +58,6 @@ import Testing
         cluster.announceLevels(Self.newest)
         let (client, waited) = try firstClient(of: cluster)
         #expect(waited < 500)
-        #expect(cluster.broker(client.number).hub.supportsEdits)
         let replies = ["INCR profile:1", "TTL profile:1", "INCR user:1", "EXISTS profile:1"].map {
             reply(to: $0, client)
         }
@@ -69,16 +69,16 @@ import Testing
     @Test("an owner that learns the settings after the client's node does not serve with its own file")
     func lateOwner() throws {
         let trial = try found()
-        trial.run(milliseconds: 1000)
+        trial.run(milliseconds: 500)
         let keys = GroupID(partition: PartitionID(2))
         let owner = try #require((1...3).first { trial.broker($0).raftNode(keys)?.role == .leader })
         let cluster = try found(oddFile: owner)
-        cluster.run(milliseconds: 1000)
+        cluster.run(milliseconds: 500)
         try #require(cluster.broker(owner).raftNode(keys)?.role == .leader && cluster.controlLeader != owner)
         var isLate = true
         cluster.isLost = { _, to, message in
             guard case .raft(.control, _) = message, to == NodeID(UInt64(owner)) else { return false }
-            return isLate && cluster.broker(owner).featureLevel == FeatureLevel.newest
+            return isLate
         }
         cluster.announceLevels(Self.newest)
         let client = try firstClient(of: cluster).client
@@ -89,22 +89,9 @@ import Testing
         expectSame([reply(to: "TTL profile:1", client), client.reply(write)], [":600\r\n", ":1\r\n"])
     }
 
-    @Test("a level that is pinned, or that an old node holds back, is not waited for", arguments: UInt16(1)...5)
-    func lowLevel(level: UInt16) throws {
-        let pinned = try found { $0.highestFeatureLevel = level }
-        pinned.announceLevels(Self.newest)
-        let mixed = try found { if $0.node == NodeID(3) { $0.featureLevel = level } }
-        mixed.announceLevels(Self.newest.merging([3: level]) { $1 })
-        for cluster in [pinned, mixed] {
-            let (client, waited) = try firstClient(of: cluster)
-            #expect(waited < 500 && cluster.broker(client.number).featureLevel == level)
-            expectSame(reply(to: "INCR a", client), ":1\r\n")
-        }
-    }
-
     @Test("the only member raises its level and agrees on its new file before it reads input or admits a node")
     func soleMember() throws {
-        let cluster = try MiniCluster(nodes: 1, partitions: 1) { $0.featureLevel = FeatureLevel.sharedSettings }
+        let cluster = try MiniCluster(nodes: 1, partitions: 1) { $0.featureLevel = FeatureLevel.oldestServed }
         cluster.run(milliseconds: 2000)
         try cluster.revive(1, cluster.disk(1)) {
             $0.featureLevel = FeatureLevel.newest
@@ -137,7 +124,7 @@ import Testing
     }
 
     private func runningCluster(at level: UInt16) throws -> MiniCluster {
-        let cluster = try found { $0.featureLevel = level }
+        let cluster = try found { ($0.featureLevel, $0.agreedFeatureLevel) = (level, level) }
         cluster.announceLevels([1: level, 2: level, 3: level])
         cluster.run(milliseconds: 2000)
         return cluster
@@ -153,13 +140,9 @@ import Testing
         return waited
     }
 
-    @Test(
-        "members that all restart, while forming or for an upgrade, read no input before level and settings are new",
-        arguments: [nil, FeatureLevel.sharedSettings],
-        [0, 6000]
-    )
-    func fullRestart(oldLevel: UInt16?, headStart: Int) throws {
-        let cluster = try oldLevel.map(runningCluster) ?? found()
+    @Test("members that all restart for an upgrade read no input before the level has risen", arguments: [0, 6000])
+    func fullRestart(headStart: Int) throws {
+        let cluster = try runningCluster(at: FeatureLevel.oldestServed)
         let start = stopAll(cluster)
         try start(1)
         cluster.run(milliseconds: headStart)
@@ -174,30 +157,30 @@ import Testing
     @Test("an upgraded member waits briefly if another one is unheard, and not at all if one is older")
     func rollingUpgrade() throws {
         let cases: [(levels: [Int: UInt16], wait: ClosedRange<Int>)] = [
-            ([2: 6], 1000...1500), ([2: 6, 3: 5], 0...600),
+            ([2: 7], 3000...3600), ([2: 7, 3: 6], 0...600),
         ]
         for (levels, wait) in cases {
-            let cluster = try runningCluster(at: 5)
+            let cluster = try runningCluster(at: 6)
             let (disk, agreed) = (cluster.disk(1), cluster.broker(1).control.agreed)
             cluster.kill(1)
             cluster.run(milliseconds: 3000)
             try cluster.revive(1, disk) {
-                ($0.featureLevel, $0.agreedFeatureLevel, $0.lastAgreed) = (FeatureLevel.newest, 5, agreed)
+                ($0.featureLevel, $0.agreedFeatureLevel, $0.lastAgreed) = (FeatureLevel.newest, 6, agreed)
             }
             cluster.announceLevels(levels)
             let waited = awaitInput(of: cluster)
-            #expect(wait.contains(waited) && cluster.broker(1).featureLevel == 5, "\(waited) ms with \(levels)")
+            #expect(wait.contains(waited) && cluster.broker(1).featureLevel == 6, "\(waited) ms with \(levels)")
         }
     }
 
-    @Test("without gossip, the level cannot rise and is not waited for")
+    @Test("a new cluster without gossip does not wait for it")
     func withoutGossip() throws {
-        #expect(try firstClient(of: found { $0.gossips = false }).waited < 100)
+        #expect(try firstClient(of: found { $0.gossips = false }).waited < 200)
     }
 
-    @Test("a founder that dies before gossip has heard it counts with the level that it gave at the meeting")
+    @Test("a founder that dies before gossip has heard it costs the cluster nothing")
     func lostFounder() throws {
-        let cluster = try found { $0.founderLevels = [NodeID(3): FeatureLevel.newest] }
+        let cluster = try found()
         cluster.kill(3)
         cluster.announceLevels([1: FeatureLevel.newest, 2: FeatureLevel.newest])
         let (client, waited) = try firstClient(of: cluster)
@@ -205,40 +188,5 @@ import Testing
         let replies = ["INCR profile:1", "INCR user:1", "EXISTS profile:1"].map { reply(to: $0, client) }
         expectSame(replies, [":1\r\n", ":1\r\n", ":0\r\n"])
         #expect(cluster.broker(client.number).control.weighted.isEmpty, "its weight still follows its file")
-    }
-
-    @Test("a new standby that has lost a founder still reaches the level at which it can pair")
-    func lostFounderOfStandby() throws {
-        let cluster = try found {
-            $0.region.startsAsStandby = true
-            $0.founderLevels = [NodeID(3): FeatureLevel.newest]
-        }
-        cluster.kill(3)
-        cluster.announceLevels([1: FeatureLevel.newest, 2: FeatureLevel.newest])
-        cluster.run(milliseconds: 4000)
-        #expect(cluster.broker(1).featureLevel == FeatureLevel.standby)
-    }
-
-    @Test("a member that dies before it has reported its level delays the start by a few seconds")
-    func lostMember() throws {
-        let cluster = try found()
-        cluster.kill(3)
-        cluster.announceLevels([1: FeatureLevel.newest, 2: FeatureLevel.newest])
-        let (client, waited) = try firstClient(of: cluster)
-        #expect((3500...5000).contains(waited))
-        expectSame(reply(to: "INCR a", client), ":1\r\n")
-    }
-
-    @Test("if only the leader's file pins the level, the first agreement still follows the majority")
-    func pinnedLeader() throws {
-        let leader = try #require(found().controlLeader)
-        let cluster = try found(oddFile: leader) {
-            if $0.node == NodeID(UInt64(leader)) { $0.highestFeatureLevel = FeatureLevel.cacheInvalidation }
-        }
-        try #require(cluster.controlLeader == leader)
-        cluster.announceLevels(Self.newest)
-        let client = try firstClient(of: cluster).client
-        let agreed = try #require(cluster.broker(client.number).control.agreed)
-        #expect(agreed.revision == 1 && agreed.settings.keyCategories == KeyCategories([Self.profiles]))
     }
 }

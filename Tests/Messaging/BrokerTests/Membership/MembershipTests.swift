@@ -229,12 +229,10 @@ import Testing
     @Test("a node that dies while it leaves is forgotten for good, like others that do not come back")
     func forgottenLeaver() throws {
         let cluster = try MiniCluster(nodes: 4, partitions: 16)
-        cluster.announceLevels([1: 2, 2: 2, 3: 2, 4: 2])
         cluster.run(milliseconds: 1500)
         let leader = try #require(cluster.controlLeader)
         let number = leader == 2 ? 3 : 2
         let node = NodeID(UInt64(number))
-        #expect(cluster.broker(leader).control.featureLevel >= 2)
         #expect(cluster.request(leader, .setLeaving(node, true)) == .accepted)
         cluster.run(milliseconds: 20)
         cluster.kill(number)

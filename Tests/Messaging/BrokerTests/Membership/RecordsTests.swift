@@ -61,9 +61,6 @@ import Testing
     func cluster() throws {
         let cluster = try MiniCluster(nodes: 3, partitions: 2)
         cluster.run(milliseconds: 2000)
-        #expect(cluster.request(1, .write(change(0, "ann", "on"))) != .accepted, "before feature level 2")
-        cluster.announceLevels([1: 2, 2: 2, 3: 2])
-        cluster.run(milliseconds: 2000)
         var expected: [[UInt8]: [UInt8]] = [:]
         for number in 1...3 {
             let revision = UInt64(number - 1)

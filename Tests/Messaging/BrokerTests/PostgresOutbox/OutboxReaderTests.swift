@@ -20,8 +20,6 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
     /// The IDs of the rows that cannot be deleted.
     var locked: Set<Int64> = []
     var hasOtherReader = false
-    /// The feature level that the reader sees.
-    var level = FeatureLevel.newest { didSet { hub.follow(featureLevel: level) } }
     private(set) var reads = 0
     /// How often a row with the method "kick" has been carried out. It is for no room.
     private(set) var kicks = 0
@@ -39,7 +37,6 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
             let payload = Array("\(key.id)".utf8)
             table.append(OutboxRow(key: key, method: method, payload: payload, isTruncated: false, ageMilliseconds: 0))
         }
-        cluster.announceLevels([1: 5])
         cluster.run(milliseconds: 2000)
     }
 
@@ -62,7 +59,6 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
             reader.tick(isOwner: true)
             exchanges.popLast()?()
             cluster.run(milliseconds: 10)
-            hub.follow(featureLevel: level)
             for (directive, _) in cluster.takeEdge(1) {
                 guard case .published(let token, let result) = directive else { continue }
                 switch result {
@@ -376,10 +372,8 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         }
     }
 
-    @Test(arguments: [FeatureLevel.edits, FeatureLevel.outboxCreations])
-    func `an erasure that has to wait is repeated, if the partition would not repeat its refusal`(level: UInt16) {
+    @Test func `an erasure that has to wait is repeated`() {
         let scene = HubScene()
-        scene.hub.follow(featureLevel: level)
         let lanes = OutboxPartitions(name: "shop", hub: scene.hub, session: scene.session, seed: 1)
         lanes.claim(at: .zero)
         lanes.receive(.success(nil), to: 1)
@@ -395,57 +389,30 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         }
         let refusal = OutboxRefusal("", isTemporary: true, cause: .refused(.changeRefused(.tooManyErasures)))
         lanes.receive(.failure(refusal), to: 2)
-        #expect(isTemporary == (level == FeatureLevel.outboxCreations))
+        #expect(isTemporary == true)
     }
 
-    @Test(arguments: [false, true])
-    func `a row that waits through an upgrade and a migration is not repeated by the next reader`(
-        migratesFirst: Bool
-    ) throws {
+    @Test func `a row that waits with a receipt of 0.5.0 is not repeated after a migration`() throws {
         let scene = try OutboxScene(["a"])
-        scene.table[0].creation = OutboxCreation(microseconds: 1, columns: .init(table: 1, types: 1, revision: 1))
         scene.isStandbyAway = true
-        func migrate() {
-            scene.table[0].key.digest[0] = 9
-            scene.table[0].creation?.columns.types = 2
+        func read(seed: UInt64) {
+            let reader = scene.makeReader(seed: seed, waitsForStandby: true)
+            scene.run(reader, milliseconds: 4000)
+            reader.stop()
         }
-        scene.level = FeatureLevel.edits
-        let first = scene.makeReader(seed: 1, waitsForStandby: true)
-        scene.run(first, milliseconds: 1000)
-        #expect(first.figures.rows == 0, "the reader waits for level 6")
-        scene.run(first, milliseconds: 3000)
-        #expect(try scene.messages(in: "a") == ["1"])
-        if migratesFirst { migrate() }
-        #expect(!scene.cluster.broker(1).hub.supportsOutboxCreations)
-        scene.level = FeatureLevel.outboxCreations
-        scene.run(first, milliseconds: 4000)
-        first.stop()
-        if !migratesFirst { migrate() }
+        // That version sent no creation.
+        scene.table[0].creation = nil
+        read(seed: 1)
+        scene.table[0].creation = OutboxCreation(microseconds: 1, columns: .init(table: 1, types: 1, revision: 1))
+        read(seed: 4)
+        scene.table[0].key.digest[0] = 9
+        scene.table[0].creation?.columns.types = 2
         let second = scene.makeReader(seed: 2, waitsForStandby: true)
         scene.run(second, milliseconds: 1000)
         second.stop()
         scene.run(scene.makeReader(seed: 3), milliseconds: 1000)
         #expect(try scene.messages(in: "a") == ["1"])
         #expect(scene.table.isEmpty)
-    }
-
-    @Test func `the switch to level 6 repeats no waiting row that lacks a receipt, and counts none twice`() throws {
-        let scene = try OutboxScene(["a", "kick", "bad"])
-        for row in scene.table.indices {
-            scene.table[row].creation = OutboxCreation(microseconds: 1, columns: .init(table: 1, types: 1, revision: 1))
-        }
-        scene.isStandbyAway = true
-        scene.level = FeatureLevel.edits
-        let reader = scene.makeReader(seed: 1, waitsForStandby: true)
-        scene.run(reader, milliseconds: 4000)
-        scene.level = FeatureLevel.outboxCreations
-        scene.run(reader, milliseconds: 1000)
-        scene.isStandbyAway = false
-        scene.run(reader, milliseconds: 5000)
-        #expect(scene.table.isEmpty)
-        #expect(scene.kicks == 1)
-        #expect(try scene.messages(in: "failed").count == 1)
-        expectSame([reader.figures.rows, reader.figures.failedRows], [2, 1])
     }
 
     @Test(arguments: ["a", "busy"])

@@ -41,9 +41,8 @@ final class PresenceScene {
     private(set) var bytes = 0
     private var time: Timestamp = 0
 
-    init(nodes: Int = 3, level: UInt16 = 3, adjust: (inout BrokerSettings) -> Void = { _ in }) throws {
+    init(nodes: Int = 3, adjust: (inout BrokerSettings) -> Void = { _ in }) throws {
         cluster = try MiniCluster(nodes: nodes, partitions: 2, adjust: adjust)
-        cluster.announceLevels(Dictionary(uniqueKeysWithValues: (1...nodes).map { ($0, level) }))
         cluster.change = { [unowned self] _, message in
             guard case .presence = message else { return }
             var writer = ByteWriter()
@@ -52,7 +51,6 @@ final class PresenceScene {
             bytes += writer.count
         }
         cluster.run(milliseconds: 3000)
-        try #require(cluster.broker(1).featureLevel == level)
     }
 
     /// The room's owner, and the two other nodes of a cluster of three.

@@ -122,20 +122,6 @@ import Testing
         #expect(entries() == before && scene.messages == messages, "a room in which nothing changes is silent")
     }
 
-    @Test("below feature level 3 questions are refused and nothing is sent; members appear when it is reached")
-    func featureLevel() throws {
-        let scene = try PresenceScene(level: 2)
-        let ann = scene.visit("ann", "hall", on: 1, watches: true)
-        scene.visit("bob", "hall", on: 2)
-        scene.run(milliseconds: 1000)
-        #expect(throws: PresenceError.featureLevel) { try scene.page(of: "hall", at: 1) }
-        #expect(scene.messages == 0)
-        #expect(ann.events.isEmpty)
-        scene.cluster.announceLevels([1: 3, 2: 3, 3: 3])
-        scene.run(milliseconds: 2000)
-        #expect(try scene.names(in: "hall", at: 3) == ["ann", "bob"] && ann.events == ["+ann", "+bob"])
-    }
-
     // MARK: Faults
 
     @Test("when the owner dies, only its own members leave, and no list lacks the others")

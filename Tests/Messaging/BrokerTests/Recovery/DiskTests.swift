@@ -13,13 +13,9 @@ import Testing
         commands.allSatisfy { if case .success = client.published[$0] { true } else { false } }
     }
 
-    @Test(
-        "a node with a full disk gets no leadership, and others serve its publishers",
-        arguments: Effort.of([2], thorough: [1, 2] as [UInt16])
-    )
-    func oneDiskIsFull(level: UInt16) throws {
+    @Test("a node with a full disk gets no leadership, and others serve its publishers")
+    func oneDiskIsFull() throws {
         let cluster = try MiniCluster(partitions: 8)
-        cluster.announceLevels([1: level, 2: level, 3: level])
         cluster.run(milliseconds: 5000)
         let short = try #require(cluster.owner(of: Self.rooms[0]))
         let own = Self.rooms.filter { cluster.owner(of: $0) == short }
@@ -48,10 +44,9 @@ import Testing
         #expect(own.allSatisfy { cluster.owner(of: $0) == short }, "its preferred partitions return")
     }
 
-    @Test("when all disks are full, every node refuses publishes and still serves reads", arguments: [1, 2])
-    func allDisksAreFull(level: UInt16) throws {
+    @Test("when all disks are full, every node refuses publishes and still serves reads")
+    func allDisksAreFull() throws {
         let cluster = try MiniCluster(partitions: 8) { $0.keyPartitions = 1 }
-        cluster.announceLevels([1: level, 2: level, 3: level])
         cluster.run(milliseconds: 5000)
         let clients = (1...3).map { MiniClient(cluster, on: $0) }
         let before = clients[0].publish(Self.rooms[0], "kept")
@@ -82,7 +77,6 @@ import Testing
     @Test("keys do not grow while any replica's node is short of memory, whichever node is asked")
     func memoryIsShort() throws {
         let cluster = try MiniCluster(partitions: 8) { $0.keyPartitions = 1 }
-        cluster.announceLevels([1: 3, 2: 3, 3: 3])
         cluster.run(milliseconds: 5000)
         let clients = (1...3).map { MiniClient(cluster, on: $0) }
         func replies(_ line: String) -> [String] {

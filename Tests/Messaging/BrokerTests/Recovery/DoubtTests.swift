@@ -14,19 +14,13 @@ import Testing
     private static let group = GroupID(partition: PartitionID(0))
 
     /// A cluster whose room has messages 1 to 3, and the disks of that time.
-    private static func begin(
-        keyPartitions: Int = 0,
-        level: UInt16 = FeatureLevel.doubtfulVotes
-    ) throws -> (cluster: MiniCluster, images: [Int: Disk]) {
+    private static func begin(keyPartitions: Int = 0) throws -> (cluster: MiniCluster, images: [Int: Disk]) {
         let cluster = try MiniCluster(partitions: 1) {
-            $0.agreedFeatureLevel = 3
             $0.keyPartitions = keyPartitions
             $0.doubtTimeout = .seconds(5)
         }
         cluster.run(milliseconds: 1000)
-        cluster.announceLevels([1: level, 2: level, 3: level])
         cluster.run(milliseconds: 3000)
-        #expect(cluster.broker(1).control.featureLevel == level)
         try publish(3, cluster)
         return (cluster, Dictionary(uniqueKeysWithValues: (1...3).map { ($0, cluster.disk($0)) }))
     }
@@ -87,12 +81,9 @@ import Testing
         try Self.publish(1, cluster, at: 3)
     }
 
-    @Test(
-        "in a new epoch, a subscriber without a position gets the new messages, and no surviving one twice",
-        arguments: [FeatureLevel.doubtfulVotes, FeatureLevel.newest]
-    )
-    func renewedSubscriber(level: UInt16) throws {
-        let (cluster, _) = try Self.begin(level: level)
+    @Test("in a new epoch, a subscriber without a position gets the new messages, and no surviving one twice")
+    func renewedSubscriber() throws {
+        let (cluster, _) = try Self.begin()
         let listener = MiniClient(cluster, on: 1)
         listener.subscribe(Self.room)
         cluster.run(milliseconds: 100)
@@ -124,12 +115,9 @@ import Testing
         #expect(cluster.events.allSatisfy { if case (_, .endsMayBeMissing) = $0 { false } else { true } })
     }
 
-    @Test(
-        "a fully restored cluster continues from the most complete replica with new epochs, and reports it",
-        arguments: [FeatureLevel.doubtfulVotes, FeatureLevel.recordedDoubt]
-    )
-    func wholeCluster(level: UInt16) throws {
-        let (cluster, images) = try Self.begin(level: level)
+    @Test("a fully restored cluster continues from the most complete replica with new epochs, and reports it")
+    func wholeCluster() throws {
+        let (cluster, images) = try Self.begin()
         let epoch = Self.head(cluster, 1)?.epoch
         try Self.publish(2, cluster)
         // This image was taken later than the others.
@@ -150,7 +138,7 @@ import Testing
 
     @Test("if a leader in doubt is replaced before it has begun new epochs, its successor begins them")
     func replacedInDoubt() throws {
-        let (cluster, images) = try Self.begin(level: FeatureLevel.recordedDoubt)
+        let (cluster, images) = try Self.begin()
         let epoch = try #require(Self.head(cluster, 1)?.epoch)
         let ends: [LogIndex] = (1...3).compactMap { cluster.log($0, Self.group).last?.index }
         let end = try #require(ends.max())

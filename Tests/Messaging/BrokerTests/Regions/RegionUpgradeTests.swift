@@ -6,7 +6,7 @@ import Testing
 @testable import Broker
 
 @Suite(.ownThread(nice: 5)) struct RegionUpgradeTests {
-    private let old = FeatureLevel.standby
+    private let old = FeatureLevel.oldestServed
     private let new = FeatureLevel.newest
 
     private func upgrade(_ cluster: MiniCluster) throws {
@@ -17,7 +17,7 @@ import Testing
 
     @Test("the level waits for the region that is upgraded last, also across a switch-over", arguments: [true, false])
     func eitherFirst(isPrimaryFirst: Bool) throws {
-        let pair = try RegionPair(westNodes: 1) { $1.featureLevel = FeatureLevel.standby }
+        let pair = try RegionPair(westNodes: 1) { $1.featureLevel = FeatureLevel.oldestServed }
         let (first, second) = isPrimaryFirst ? (pair.east, pair.west) : (pair.west, pair.east)
         try upgrade(first)
         pair.run(3000)
@@ -39,8 +39,9 @@ import Testing
         }
     }
 
-    @Test("a new primary pairs with an older standby, and stays at its level", arguments: [FeatureLevel.standby, 5])
-    func olderStandby(level: UInt16) throws {
+    @Test("a primary pairs with an older standby, and stays at its level")
+    func olderStandby() throws {
+        let level = old
         let pair = try RegionPair { isEast, settings in if !isEast { settings.featureLevel = level } }
         try pair.east.publishNow("a")
         pair.run(1000)
@@ -49,7 +50,7 @@ import Testing
 
     @Test("the level waits for a standby that does not answer, until it is detached")
     func silentStandby() throws {
-        let pair = try RegionPair(westNodes: 1) { $1.featureLevel = FeatureLevel.standby }
+        let pair = try RegionPair(westNodes: 1) { $1.featureLevel = FeatureLevel.oldestServed }
         pair.cut()
         try upgrade(pair.east)
         pair.run(10_000)
@@ -60,9 +61,11 @@ import Testing
         #expect(levels(pair) == [new, old])
     }
 
-    @Test("a new standby takes the level of its primary", arguments: [FeatureLevel.standby, FeatureLevel.newest])
+    @Test("a new standby takes the level of its primary", arguments: [FeatureLevel.oldestServed, FeatureLevel.newest])
     func newStandby(level: UInt16) throws {
-        let pair = try RegionPair { isEast, settings in if isEast { settings.highestFeatureLevel = level } }
+        let pair = try RegionPair { isEast, settings in
+            if isEast { (settings.highestFeatureLevel, settings.agreedFeatureLevel) = (level, level) }
+        }
         try pair.east.publishNow("a")
         pair.run(500)
         #expect(levels(pair) == [level, level] && pair.west.texts() == ["a"])

@@ -269,7 +269,8 @@ import Testing
         let pair = try RegionPair { isEast, settings in
             if reason == "keys.partitions", !isEast { settings.keyPartitions = 2 }
             if reason == "expects", !isEast { settings.region.expectedPeer = ClusterID(high: 1, low: 2) }
-            if reason == "level", isEast { settings.highestFeatureLevel = 3 }
+            if reason == "level", isEast { settings.agreedFeatureLevel = FeatureLevel.newest }
+            if reason == "level", !isEast { settings.highestFeatureLevel = FeatureLevel.oldestServed }
         }
         for cluster in [pair.east, pair.west] {
             #expect(cluster.broker(1).regionStatus().problem?.contains(reason) == true)

@@ -9,10 +9,9 @@ import Testing
 
 @Suite(.ownThread(nice: 5))
 struct QuiescenceTests {
-    private func idleCluster(level: UInt16 = FeatureLevel.quiescence, milliseconds: Int = 5000) throws -> MiniCluster {
+    private func idleCluster(milliseconds: Int = 5000) throws -> MiniCluster {
         let cluster = try MiniCluster(partitions: 2)
         cluster.skipsIdleTicks = true
-        cluster.announceLevels([1: level, 2: level, 3: level])
         cluster.run(milliseconds: milliseconds)
         return cluster
     }
@@ -39,11 +38,11 @@ struct QuiescenceTests {
         } ?? .max
     }
 
-    @Test("idle groups send no heartbeats, unless an old node needs them", arguments: [3, 4] as [UInt16])
-    func quiet(level: UInt16) throws {
-        let cluster = try idleCluster(level: level)
-        #expect((raftMessages(in: cluster, milliseconds: 6000) == 0) == (level == 4))
-        #expect((1...3).allSatisfy { (cluster.broker($0).idlePause > .zero) == (level == 4) })
+    @Test("idle groups send no heartbeats")
+    func quiet() throws {
+        let cluster = try idleCluster()
+        #expect(raftMessages(in: cluster, milliseconds: 6000) == 0)
+        #expect((1...3).allSatisfy { cluster.broker($0).idlePause > .zero })
     }
 
     @Test("a quiet group commits without waiting for a tick, and goes quiet again")
@@ -61,13 +60,17 @@ struct QuiescenceTests {
 
     @Test("a quiet group fails over as fast as one with heartbeats", arguments: [true, false])
     func failsOver(isKilled: Bool) throws {
-        let times = try [3, 4].map { (level: UInt16) in
-            let cluster = try idleCluster(level: level)
+        let times = try [false, true].map { (isQuiet: Bool) in
+            let cluster = try idleCluster()
+            if !isQuiet {
+                try cluster.publishNow("1", to: "a")
+                cluster.run(milliseconds: 200)
+            }
             let owner = try #require(cluster.owner(of: "a"))
             if isKilled { cluster.kill(owner) } else { cluster.blackhole(owner) }
             return failover(in: cluster, from: owner)
         }
-        #expect(times[1] <= times[0])
+        #expect(times[1] <= times[0] + 100)
     }
 
     @Test("sleeping nodes send a keepalive every 180 ms, and their owners' announcements keep the partitions quiet")
@@ -98,7 +101,6 @@ struct QuiescenceTests {
     func forgetsRelays() throws {
         let cluster = try MiniCluster(partitions: 1) { $0.keyPartitions = 1 }
         cluster.skipsIdleTicks = true
-        cluster.announceLevels([1: FeatureLevel.quiescence, 2: FeatureLevel.quiescence, 3: FeatureLevel.quiescence])
         cluster.run(milliseconds: 5000)
         let client = MiniClient(cluster, on: 1)
         _ = (client.publish("a", "1"), client.execute("SET a 1"))

@@ -110,7 +110,6 @@ struct ChannelTests {
     @Test("the size of a pattern update does not depend on the number of patterns")
     func smallChanges() throws {
         let (cluster, clients) = try ChannelTests.start { $0.hub.maxPatterns = 2000 }
-        cluster.announceLevels([1: 3, 2: 3, 3: 3])
         cluster.run(milliseconds: 2000)
         var bytes = 0
         cluster.isLost = { _, _, message in
@@ -145,7 +144,6 @@ struct ChannelTests {
     @Test("an owner that has missed a change of patterns gets the whole list")
     func lostChange() throws {
         let (cluster, clients) = try ChannelTests.start()
-        cluster.announceLevels([1: 3, 2: 3, 3: 3])
         cluster.run(milliseconds: 2000)
         for pattern in ["be:a*", "be:b*"] {
             clients[0].subscribePattern(pattern)

@@ -10,7 +10,6 @@ import Testing
 @Suite(.ownThread(nice: 5)) struct ConsumerTests {
     private func start() throws -> MiniCluster {
         let cluster = try MiniCluster()
-        cluster.announceLevels([1: 3, 2: 3, 3: 3])
         cluster.run(milliseconds: 2000)
         return cluster
     }
@@ -45,7 +44,7 @@ import Testing
         #expect(answers.count { if case .failure(.tooManyCursors) = $0 { true } else { false } } == 25)
     }
 
-    @Test("only a consumer's first start is stored, below feature level 6 too", arguments: [0, 200])
+    @Test("only a consumer's first start is stored", arguments: [0, 200])
     func lateStart(afterMilliseconds delay: Int) throws {
         let cluster = try start()
         let first = consumer("first", cluster, on: 1)
@@ -148,7 +147,6 @@ import Testing
     @Test("a worker that is back before its failure is committed is told of it, and waits behind an exhausted message")
     func quickReturn() throws {
         let cluster = try start()
-        cluster.announceLevels([1: 4, 2: 4, 3: 4])
         cluster.run(milliseconds: 2000)
         let owner = try #require(cluster.owner(of: "jobs"))
         let first = consumer("worker", cluster, on: owner)
@@ -171,26 +169,5 @@ import Testing
         cluster.run(milliseconds: 200)
         MiniClient.deliver(cluster, [second])
         #expect(second.received["jobs"]?.map(\.text) == ["2"])
-    }
-
-    @Test("below feature level 4, neither users nor the details of cursors reach the log")
-    func formerLevel() throws {
-        let cluster = try start()
-        let client = MiniClient(cluster, on: 1)
-        let broker = cluster.broker(1)
-        let room = RoomName("jobs")
-        var options = SubscribeOptions(ackWindow: 10, consumer: [1])
-        options.author = Author(.backend)
-        options.backlogLimit = 4096
-        client.subscribe("jobs", options)
-        broker.hub.publish(.nobody, room: room, body: [1], idempotencyKey: [1], author: options.author)
-        var message = ScheduledMessage(id: [1], due: 0, body: [1])
-        message.author = options.author
-        _ = client.perform(.schedule(room, message, delay: 0))
-        cluster.run(milliseconds: 1000)
-        let state = try #require(broker.partitionState(broker.partition(of: room)))
-        #expect(state.head(of: room).next == 3)
-        #expect(state.cursor([1], in: room) != nil)
-        #expect(state.format == PartitionFormat.adopted(at: 3))
     }
 }

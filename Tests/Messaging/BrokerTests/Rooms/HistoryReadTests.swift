@@ -18,7 +18,6 @@ struct HistoryReadTests {
             adjust(&$0)
         }
         cluster.run(milliseconds: 1000)
-        cluster.announceLevels([1: 2, 2: 2, 3: 2])
         cluster.run(milliseconds: 2000)
         return cluster
     }
@@ -78,7 +77,6 @@ struct HistoryReadTests {
     @Test("messages past their retention time are read for the cursor that holds them, and for nobody else")
     func held() throws {
         let cluster = try cluster()
-        cluster.announceLevels([1: 4, 2: 4, 3: 4])
         cluster.run(milliseconds: 3000)
         var options = SubscribeOptions(ackWindow: 10, consumer: [1])
         options.backlogLimit = 20_000
@@ -99,7 +97,6 @@ struct HistoryReadTests {
     @Test("a read that began before its consumer's cursor was stored returns what that cursor holds")
     func heldDuringRead() throws {
         let cluster = try cluster()
-        cluster.announceLevels([1: 4, 2: 4, 3: 4])
         cluster.run(milliseconds: 3000)
         let client = MiniClient(cluster, on: 1)
         for text in ["1", "2"] { client.publish("a", text) }

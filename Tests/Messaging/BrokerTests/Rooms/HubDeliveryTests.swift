@@ -229,7 +229,6 @@ import Testing
     @Test("a new cursor stays before a gap, and failures only grow until their message is acknowledged")
     func cursorDetails() throws {
         let scene = HubScene()
-        scene.hub.tracksAuthorsAndAttempts = true
         scene.subscribe(SubscribeOptions(recover: Position(epoch: 5, offset: 1), ackWindow: 2, consumer: [1]))
         for _ in 1...2 { scene.answerRead() }
         scene.expect("look up with quorum; read 1000 from 2; urgent cursor 1; look up with quorum")

@@ -83,7 +83,6 @@ import Testing
     @Test("a consumer gets an error when the cursor limit is reached")
     func cursorLimit() throws {
         let cluster = try MiniCluster()
-        cluster.announceLevels([1: 3, 2: 3, 3: 3])
         cluster.run(milliseconds: 2000)
         let client = MiniClient(cluster, on: 1)
         client.publish("jobs", "1")

@@ -29,9 +29,7 @@ struct RoomLifeTests {
             adjust(&$0)
         }
         cluster.run(milliseconds: 1000)
-        cluster.announceLevels([1: 2, 2: 2, 3: 2])
         cluster.run(milliseconds: 2000)
-        #expect(cluster.broker(1).control.featureLevel == 2)
         return cluster
     }
 
@@ -122,11 +120,10 @@ struct RoomLifeTests {
 
     @Test(
         "a subscriber without a position gets the messages of a room that was created while its node was cut off",
-        arguments: [(2, 0), (FeatureLevel.epochEnds, 2), (FeatureLevel.newest, 0), (FeatureLevel.newest, 5)]
+        arguments: [0, 2, 5]
     )
-    func cutOff(level: UInt16, earlier: Int) throws {
+    func cutOff(earlier: Int) throws {
         let cluster = try cluster()
-        cluster.announceLevels([1: level, 2: level, 3: level])
         cluster.run(milliseconds: 3000)
         let owner = try #require(cluster.owner(of: "20s:order"))
         let (publisher, listener) = (MiniClient(cluster, on: owner), MiniClient(cluster, on: owner % 3 + 1))
@@ -224,7 +221,6 @@ struct RoomLifeTests {
     func idle() throws {
         let cluster = try MiniCluster(nodes: 1, partitions: 1) { $0.keyPartitions = 1 }
         cluster.run(milliseconds: 500)
-        cluster.announceLevels([1: 2])
         cluster.run(milliseconds: 500)
         let client = MiniClient(cluster, on: 1)
         client.publish("room", "kept")

@@ -17,7 +17,6 @@ import Testing
     )
     func failover(_ fault: Int) throws {
         let cluster = try MiniCluster()
-        cluster.announceLevels([1: 3, 2: 3, 3: 3])
         cluster.run(milliseconds: 2000)
         let owner = try #require(cluster.owner(of: "later"))
         let client = MiniClient(cluster, on: owner % 3 + 1)
@@ -35,21 +34,5 @@ import Testing
         cluster.run(milliseconds: 5000)
         MiniClient.deliver(cluster, [client])
         #expect(client.received["later"]?.count == 1)
-    }
-
-    @Test("while a node runs an older version, room operations are refused and never reach its log")
-    func oldPrograms() throws {
-        let cluster = try MiniCluster()
-        cluster.announceLevels([1: 3, 2: 2, 3: 3])
-        cluster.run(milliseconds: 2000)
-        let client = MiniClient(cluster, on: 1)
-        let commands = [client.perform(operation("x", after: 0)), client.perform(.clear(RoomName("later")))]
-        cluster.run(milliseconds: 100)
-        MiniClient.deliver(cluster, [client])
-        #expect(
-            commands.map { client.published[$0] } == [
-                .failure(.operationsUnsupported), .failure(.operationsUnsupported),
-            ]
-        )
     }
 }

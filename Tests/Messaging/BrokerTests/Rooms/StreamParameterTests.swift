@@ -7,9 +7,8 @@ import Testing
 @testable import Broker
 
 @Suite(.ownThread(nice: 5)) struct StreamParameterTests {
-    @Test("a stream only gets a charset once no replica would take it for another type", arguments: [UInt16(4), 5])
-    func featureLevel(_ level: UInt16) throws {
-        let cluster = try MiniCluster(partitions: 1) { ($0.featureLevel, $0.agreedFeatureLevel) = (level, level) }
+    @Test func `a stream keeps the charset of its content type`() throws {
+        let cluster = try MiniCluster(partitions: 1)
         cluster.run(milliseconds: 2000)
         let client = MiniClient(cluster, on: 1)
         var command = StreamCommand(.create)
@@ -20,7 +19,6 @@ import Testing
         cluster.run(milliseconds: 500)
         MiniClient.deliver(cluster, [client])
         let stored = try client.histories[read]?.get().stream?.options.contentType
-        let expected: String = level == 5 ? command.options.contentType : "text/plain"
-        #expect(stored == expected)
+        #expect(stored == command.options.contentType)
     }
 }

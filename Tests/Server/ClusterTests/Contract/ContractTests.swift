@@ -143,37 +143,15 @@ extension RealProcesses {
         }
 
         @Test(
-            "messages, cursors and calls work with an ACL that lists only the keys and channels of version 0.3.0",
-            .enabled(if: RedisProcess.isInstalled, "needs redis-server")
-        )
-        func narrowACL() async throws {
-            var options = ContractDeployment.Kind.redis.options
-            let keys = ["stream", "epoch", "message", "claim", "node", "answers"].map { "~chat_system:\($0):*" }
-            let channels = ["resetchannels", "&chat_system", "&chat_system:*", "&chat_system~probe~*"]
-            options.redisArguments = ["--user", "default", "on", "nopass", "+@all", "-scan"] + keys + channels
-            try await ContractDeployment.run(options) { nodes in
-                try await orderAndReplay(nodes)
-                try await acknowledgeOutOfOrder(nodes)
-                let client = try await nodes.connect(1)
-                let response = try await nodes.call(0, "disconnect", #""user":"ann""#)
-                #expect(!response.contains("unreached"))
-                #expect(try await eventually(within: 20) { client.socket.isEnded })
-            }
-        }
-
-        @Test(
             "in Redis mode, an older node shares rooms, cursors and calls with a new one, until its upgrade",
             .thorough,
             .enabled(if: RedisProcess.isInstalled, "needs redis-server"),
-            .enabled("VENCEJO_PREVIOUS lacks a release since 0.3.0") {
-                try await ContractDeployment.hasReleases(["0.3.0", "0.4.0", "0.5.0"])
-            },
-            arguments: ["0.3.0", "0.4.0", "0.5.0"],
-            [0, 1]
+            .enabled("VENCEJO_PREVIOUS lacks 0.6.0") { try await ContractDeployment.hasReleases(["0.6.0"]) },
+            arguments: [0, 1]
         )
-        func besideRelease(_ version: String, onNode old: Int) async throws {
+        func besideRelease(onNode old: Int) async throws {
             try await ContractDeployment.run(ContractDeployment.Kind.redis.options) { nodes in
-                try await nodes.restart(old, program: ContractDeployment.release(version))
+                try await nodes.restart(old, program: ContractDeployment.release("0.6.0"))
                 try await orderAndReplay(nodes)
                 try await idempotency(nodes)
                 try await retentionByCount(nodes)
@@ -185,7 +163,7 @@ extension RealProcesses {
                 try await worker.ask("ack", #""channel":"jobs","offset":2,"epoch":"\#(epoch)""#)
                 #expect(try await eventually(within: 20) { try await cursor(in: "jobs", nodes) == 2 })
                 #expect(try await eventually(within: 30) { try await nodes.succeeds("status") })
-                #expect(try await nodes.succeeds("revoke", "bob") == (version != "0.3.0"), "0.3.0 does not enforce it")
+                #expect(try await nodes.succeeds("revoke", "bob"))
 
                 try await nodes.restart(old, program: nil)
                 #expect(try await cursor(in: "jobs", nodes) == 2)

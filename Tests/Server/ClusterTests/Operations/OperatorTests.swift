@@ -249,27 +249,6 @@ private final class OldAdminPort: Sendable {
 }
 
 @Suite struct CommandValueTests {
-    @Test("during an upgrade from 0.1.0, nodes with a local-only admin port count if the others see them")
-    func upgradeStatus() {
-        var report = StatusReport.former("n1")
-        report.featureLevel = 1
-        var node = ClusterConfiguration.Node()
-        node.id = "n1"
-        var silent = node
-        silent.id = "n2"
-        func isWhole() -> Bool {
-            ClusterSurvey.isWhole([
-                .init(node: node, report: report), .init(node: silent, reason: "connection refused"),
-            ])
-        }
-        #expect(isWhole())
-        report.nodes[1].state = "down"
-        #expect(!isWhole())
-        report.nodes[1].state = "up"
-        report.featureLevel = 2
-        #expect(!isWhole())
-    }
-
     @Test("vencejo status fails while replicas differ, although none is missing")
     func differingStatus() {
         var report = StatusReport.former("n1")
@@ -322,24 +301,19 @@ private final class OldAdminPort: Sendable {
 }
 
 @Suite struct AdminRelayTests {
-    @Test("a request is forwarded only to a connected member whose version supports it")
+    @Test("a request is forwarded only to a connected member")
     func find() {
         var list = MemberList(nodes: (1...4).map { ClusterNode(id: NodeID(UInt64($0)), name: "n\($0)") })
-        let levels: [NodeID: UInt16] = [NodeID(1): 2, NodeID(2): 1, NodeID(4): 2]
         func find(_ name: String) -> String {
-            let found = AdminRelay.find(name, in: list, level: { levels[$0] }, isLinked: { $0 != NodeID(4) })
+            let found = AdminRelay.find(name, in: list, isLinked: { $0 != NodeID(4) })
             switch found {
             case .success(let node): return "\(node.rawValue)"
             case .failure(let obstacle): return "\(obstacle.status) \(obstacle.reason)"
             }
         }
         #expect(find("n1") == "1")
-        #expect(find("n2").hasPrefix("502 cannot forward the request"), "an older version")
-        #expect(find("n3").hasPrefix("502 cannot forward the request"), "nothing is known of it")
         #expect(find("n4") == "502 has no link to n4")
         #expect(find("n5") == "404 knows no node n5, only n1, n2, n3, n4")
-        list.featureLevel = 2
-        #expect(find("n3") == "3", "every member supports the agreed feature level")
         list = MemberList(nodes: [])
         #expect(find("n1") == "404 has not joined a cluster yet")
     }

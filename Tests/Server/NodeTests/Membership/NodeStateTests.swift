@@ -18,7 +18,7 @@ import Testing
         let reason = "they belong to different clusters"
         func bootstrap(_ node: NodeRuntime) -> Bootstrap {
             let search = ClusterSearch(node.setup, node.storage, now: .zero)
-            return Bootstrap(search: search, node.storage, name: "n1", vouchesForLevel: true, node.logger)
+            return Bootstrap(search: search, node.storage, name: "n1", gossips: true, node.logger)
         }
         func member(of cluster: UInt64) -> Introduction {
             Introduction(standing: .member, cluster: ClusterID(high: cluster << 16, low: 0))

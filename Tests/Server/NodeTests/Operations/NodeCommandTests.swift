@@ -79,7 +79,7 @@ import Tokens
         try await scene.serve(scene.setup("cluster = { mode = 'standalone', partitions = 1 }")) { report in
             let (node, records) = (report.node, report.node.records)
             let control = NodeControl(members: node.members, records: records, inboxes: node.inboxes, report: report)
-            let hasRecords = try await eventually { await node.takeover.featureLevel() >= FeatureLevel.clusterRecords }
+            let hasRecords = try await eventually { await report.status().ready }
             try #require(hasRecords)
             let taken: [(String, Timestamp, Timestamp)] = [("ann", 500, 1 << 60), ("bob", 500, 1), ("ann", 400, 1)]
             for (user, since, until) in taken {

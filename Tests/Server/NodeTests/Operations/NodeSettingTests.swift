@@ -72,28 +72,26 @@ import Tokens
         #expect(settings == ["tls.client_ca", "auth.token_keys", "region.tls_key"])
     }
 
-    @Test func `a low feature level is explained, unless it is wanted and costs nothing`() throws {
+    @Test func `a low feature level is explained, unless it is wanted`() throws {
         func warnings(at level: UInt16, _ text: String = "") throws -> [String] {
             let members: [(name: String, level: UInt16?, version: String?)] = [
-                ("n2", FeatureLevel.newest, BuildInfo.version), ("n3", level, "0.5.0"),
+                ("n2", FeatureLevel.newest, BuildInfo.version), ("n3", level, "0.6.0"),
             ]
             return NodeWarnings.lowLevel(level, try scene.configuration(text), members: members)
         }
-        #expect(try warnings(at: 5) == ["the feature level stays at 5: n3 needs an upgrade"])
+        #expect(try warnings(at: 6) == ["the feature level stays at 6: n3 needs an upgrade"])
         #expect(try warnings(at: FeatureLevel.newest).isEmpty)
-        #expect(try warnings(at: 1, "gossip.enabled = false\ncluster.replication_factor = 1").isEmpty)
-        let pinned = "cluster.highest_feature_level = 3\n"
-        #expect(try warnings(at: 3, pinned + "key_category = [{ prefix = 'p:', ttl = '1m' }]").isEmpty)
-        #expect(try warnings(at: 4, pinned).map { $0.hasSuffix("too late: the cluster is at level 4") } == [true])
-        let rules = "key_category = [{ prefix = 'p:', invalidated_by = ['releases'] }]"
-        #expect(try warnings(at: 3, pinned + rules).map { $0.hasPrefix("the invalidation rules") } == [true])
-        #expect(try warnings(at: 4, "cluster.highest_feature_level = 4\n" + rules).isEmpty)
+        #expect(try warnings(at: 6, "gossip.enabled = false\ncluster.replication_factor = 1").isEmpty)
+        let pinned = "cluster.highest_feature_level = 6\n"
+        #expect(try warnings(at: 6, pinned).isEmpty)
+        #expect(try warnings(at: 7, pinned).map { $0.hasSuffix("too late: the cluster is at level 7") } == [true])
+        #expect(try warnings(at: 5).map { $0.hasPrefix("the cluster serves nobody at feature level 5") } == [true])
     }
 
     @Test(arguments: [BuildInfo.version, "0.10.0", "12.0.0-rc1"])
     func `a member of this or a later version holds the level back only by its pin`(version: String) throws {
-        let warnings = NodeWarnings.lowLevel(5, try scene.configuration(""), members: [("n2", 5, version)])
-        #expect(warnings == ["the feature level stays at 5: n2 pins it with cluster.highest_feature_level"])
+        let warnings = NodeWarnings.lowLevel(6, try scene.configuration(""), members: [("n2", 6, version)])
+        #expect(warnings == ["the feature level stays at 6: n2 pins it with cluster.highest_feature_level"])
     }
 
     @Test func `each shared setting that differs is named with both values, unless it may be a secret`() async throws {

@@ -8,8 +8,8 @@ import Testing
 @testable import NodeData
 
 @Suite struct RecordsFileTests {
-    @Test("a restart finds every saved revocation, although most writes have only the changes", arguments: [5, 6])
-    func saving(level: UInt16) throws {
+    @Test("a restart finds every saved revocation, although most writes have only the changes")
+    func saving() throws {
         let directory = try TemporaryDirectory()
         defer { withExtendedLifetime(directory) {} }
         let store = try LogStore.open(disk: PosixDisk(), directory: directory.path + "/data", seed: 1).store
@@ -21,7 +21,7 @@ import Testing
             file.note(records, since: known, records.changes(since: known))
             known = records
             while !file.isSaved {
-                let (name, bytes) = file.nextWrite(known, at: level)
+                let (name, bytes) = file.nextWrite(known)
                 try store.writeMeta(name, bytes)
                 if name == RecordsFile.name { fullWrites += 1 }
             }
@@ -34,7 +34,7 @@ import Testing
             try save(#require(known.changed(by: ClusterRecords.Change(revision: known.revision, rows: [row]))))
             history.append(known)
         }
-        #expect(level < FeatureLevel.manyRevocations ? fullWrites == 40 : fullWrites < 10)
+        #expect(fullWrites < 10)
         // The cluster loses its latest changes.
         for records in history.reversed() { try save(records) }
     }

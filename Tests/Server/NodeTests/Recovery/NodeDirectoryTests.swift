@@ -15,7 +15,8 @@ import Testing
     private let other = ClusterNode(id: NodeID(2), name: "n2")
 
     private func hello(_ name: String, _ node: NodeID) -> Hello {
-        Hello(protocolVersion: 1, cluster: "", name: name, node: node, incarnation: 1, features: 0, nonce: [])
+        let bits = Introduction(standing: .member).bits
+        return Hello(protocolVersion: 1, cluster: "", name: name, node: node, incarnation: 1, features: bits, nonce: [])
     }
 
     @Test func `a node does not start on a directory that contradicts its program or its configuration`() async throws {
@@ -38,7 +39,7 @@ import Testing
     }
 
     @Test(arguments: [
-        "identity", "incarnation", "formation", "founder-levels", "members", "records", "settings", "starts",
+        "identity", "incarnation", "formation", "members", "records", "settings", "starts",
     ])
     func `a damaged file stops the start, instead of counting as empty`(file: String) async throws {
         let scene = try NodeScene()
@@ -86,20 +87,20 @@ import Testing
         try await scene.run { node in
             let nodes = node.members.list.nodes + [other]
             let former = [FormerNode(id: NodeID(3), name: "n3")]
-            node.members.adopt(MemberList(nodes: nodes, former: former, featureLevel: 3), version: 5)
+            node.members.adopt(MemberList(nodes: nodes, former: former), version: 5)
             // A replica that replays its log reports old lists.
             node.members.adopt(MemberList(nodes: [nodes[0]]), version: 4)
             node.members.adopt(MemberList(nodes: nodes), version: 4)
             node.members.see([try NodeScene.member(2), try NodeScene.member(4)])
             node.storage.watermarks.hear(mark, from: other.id)
-            let events = ["member: the cluster has agreed on feature level 3", "member: n2 belongs to the cluster (2)"]
+            let events = ["member: n2 belongs to the cluster (2)"]
             #expect(NodeScene.events(of: node) == events)
         }
         try await scene.run { node in
             #expect(node.members.list.gossip.values.map(\.host) == ["192.0.2.2"])
             #expect(node.storage.incarnation == 2)
             let search = ClusterSearch(node.setup, node.storage, now: .zero)
-            let bootstrap = Bootstrap(search: search, node.storage, name: "n1", vouchesForLevel: true, node.logger)
+            let bootstrap = Bootstrap(search: search, node.storage, name: "n1", gossips: true, node.logger)
             for (id, reason) in [2: "admitted", 5: "replaced", 3: "given up", 4: "(yet)"] as [UInt64: String] {
                 #expect((bootstrap.refusal(hello(id == 4 ? "n4" : "n2", NodeID(id))) ?? "admitted").contains(reason))
             }

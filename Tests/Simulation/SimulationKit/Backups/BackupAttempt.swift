@@ -120,7 +120,7 @@ final class BackupAttempt {
     }
 
     private func mark(_ node: SimulatedNode) -> [GroupCut]? {
-        let cuts = node.brokers.compactMap { $0.control.featureLevel < FeatureLevel.backup ? nil : $0.cut(for: id) }
+        let cuts = node.brokers.compactMap { $0.cut(for: id) }
         return cuts.count == node.brokers.count ? cuts.flatMap { $0 } : nil
     }
 

@@ -20,7 +20,7 @@ final class BackupOperator: Client {
     override var isIdle: Bool { !isBusy }
 
     private var cluster: SimulatedCluster { simulation.clusters[side] }
-    private var isSupported: Bool { cluster.latestControl?.featureLevel ?? 1 >= FeatureLevel.backup }
+    private var isSupported: Bool { cluster.isFounded }
 
     override func begin() {
         after(random.milliseconds(50...1500)) { [unowned self] in
@@ -47,7 +47,6 @@ final class BackupOperator: Client {
 
     override func check(in _: SimulatedCluster) {
         let (before, isIncrement) = (stored, random.chance(1, in: 2))
-        // An abandoned node may have kept the feature level down.
         if isSupported {
             simulation.wait(.seconds(60), "a backup succeeds") {
                 if stored == before, !isBusy { backUp(isIncrement: isIncrement) }

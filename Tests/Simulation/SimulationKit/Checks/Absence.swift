@@ -19,7 +19,7 @@ struct Absence {
         let (settings, swarm) = (cluster.swarm.broker, cluster.swarm)
         let others = cluster.nodes.filter { $0 !== node }
         guard cluster.now - node.pausedAt.time > settings.degradedAfter + settings.idleTick * 2,
-            node.brokers.allSatisfy({ $0.featureLevel >= FeatureLevel.recordQueries && $0.placement != nil }),
+            node.brokers.allSatisfy({ $0.placement != nil }),
             swarm.spares == 0, !swarm.restoresDisks, others.allSatisfy(\.isRunning),
             let oldest = others.map({ $0.brokers[0].control.records }).min(by: { $0.revision < $1.revision })
         else { return nil }

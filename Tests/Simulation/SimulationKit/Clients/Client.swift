@@ -65,16 +65,12 @@ final class Connection {
     }
 
     /// A primary's node that has never restarted admits clients only at the founders' level, and with agreed settings.
-    /// A fault can make it give up waiting for the level, but only after some seconds.
     private func checkFormation(_ broker: Broker) {
-        guard node.life == 1, !broker.settings.region.startsAsStandby, node.cluster.now - Simulation.start < .seconds(4)
-        else {
-            return
-        }
+        guard node.life == 1, !broker.settings.region.startsAsStandby else { return }
         let level = broker.featureLevel
         // A standby holds its primary back.
         let expected = node.cluster.simulation.clusters.map(\.swarm.firstLevel).min() ?? 0
-        if level < expected || expected >= FeatureLevel.sharedSettings && broker.control.agreed == nil {
+        if level < expected || broker.control.agreed == nil {
             node.cluster.fail("node \(node.id) admits a client at level \(level), before the cluster has formed")
         }
     }

@@ -7,7 +7,7 @@ import Sessions
 
 /// An application with a PostgreSQL outbox, and a model of its table. Transactions overlap, commit late or roll back.
 /// Until the faults end, the database has outages, loses replies and notifications, and uses IDs again. Rows are
-/// locked, and from feature level 6 on the table is migrated, backfilled, or emptied and filled again.
+/// locked, and the table is migrated, backfilled, or emptied and filled again.
 final class OutboxWriter: Client {
     /// A reader's connection, in one life of its node.
     private final class Source: OutboxSource {
@@ -24,11 +24,7 @@ final class OutboxWriter: Client {
         }
 
         func exchange(_ request: OutboxRequest, _ done: @escaping (Result<OutboxPage, OutboxFailure>) -> Void) {
-            let isBelowLevel6 = !node.brokers[shard].hub.supportsOutboxCreations
-            writer.exchange(request) { result in
-                if isBelowLevel6, let page = try? result.get() { self.writer.earlyRows.formUnion(page.rows.map(\.key)) }
-                self.post { _ in done(result) }
-            }
+            writer.exchange(request) { result in self.post { _ in done(result) } }
         }
 
         func close() { writer.sources.removeAll { $0 === self } }
@@ -61,10 +57,6 @@ final class OutboxWriter: Client {
     private var downUntil = Instant.zero
     private var lock: (id: Int64, until: Instant)?
     private var columns = OutboxColumns(table: 1, types: 1, revision: 1)
-    /// Whether all rows so far were published with their creations.
-    private lazy var mayMigrate = simulation.clusters.flatMap(\.nodes).allSatisfy { node in
-        node.brokers.allSatisfy { $0.hub.supportsOutboxCreations } && !node.brokers.isEmpty
-    }
     private var openTransactions = 0
     private var transactions: [Transaction] = []
     /// The transaction of each message, from `firstNumber` on.
@@ -76,8 +68,6 @@ final class OutboxWriter: Client {
     private var ambiguousRows = 0
     /// How often a row has been rewritten.
     private var migratedRows = 0
-    /// The rows that were read below feature level 6. Their receipts lack a creation, so each may be recorded once.
-    private var earlyRows: Set<OutboxRowKey> = []
 
     override var isIdle: Bool { openTransactions == 0 }
     override var state: String { table.first.map { "the outbox has \(table.count) rows, from \($0.key.id) on" } ?? "" }
@@ -137,8 +127,8 @@ final class OutboxWriter: Client {
             lock = (first.key.id, simulation.now + random.milliseconds(100...2500))
         }
         // A migration waits for the writers' transactions.
-        if mayMigrate, openTransactions == 0, random.chance(1, in: 10) { migrate() }
-        if mayMigrate, openTransactions == 0, random.chance(1, in: 20) { rewrite(truncating: random.chance(1, in: 2)) }
+        if openTransactions == 0, random.chance(1, in: 10) { migrate() }
+        if openTransactions == 0, random.chance(1, in: 20) { rewrite(truncating: random.chance(1, in: 2)) }
         write()
         after(random.around(.milliseconds(60))) { [unowned self] in step() }
     }
@@ -270,8 +260,8 @@ final class OutboxWriter: Client {
             simulation.fail("the outbox has reported \(reports) failed rows of \(badRows)")
         }
         let records = simulation.messages.messages(of: settings.migratedRoom).count
-        if records > migratedRows + earlyRows.count {
-            simulation.fail("the outbox has recorded \(records) migrated rows of \(migratedRows + earlyRows.count)")
+        if records > migratedRows {
+            simulation.fail("the outbox has recorded \(records) migrated rows of \(migratedRows)")
         }
         if mustDrain, !expected.isEmpty { simulation.sometimes.note(.outboxExact) }
     }

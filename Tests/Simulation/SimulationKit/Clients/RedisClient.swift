@@ -103,8 +103,7 @@ final class RedisClient: RESPClient {
 
     private func nextMessage() -> String {
         defer { simulation.nextMessage += 1 }
-        let isPromised = connection?.node.agreedLevel ?? 0 >= FeatureLevel.keyEffects
-        messages.append(isPromised ? simulation.nextMessage : 0)
+        messages.append(simulation.nextMessage)
         return #"{"n":\#(simulation.nextMessage)}"#
     }
 

@@ -22,8 +22,7 @@ final class Retrier: Client {
         let nodes = simulation.primary.nodes.filter { node in
             guard node.isRunning, node.brokers[0].settings.agreedFeatureLevel == FeatureLevel.initial || newNodes == nil
             else { return false }
-            // The key is stored with its author once the node has the level for that.
-            return newNodes?.contains { $0 === node } ?? node.brokers.allSatisfy(\.hub.tracksAuthorsAndAttempts)
+            return newNodes?.contains { $0 === node } ?? true
         }
         if !nodes.isEmpty { publish(at: simulation.clientRandom.pick(nodes)) }
         after(simulation.clientRandom.milliseconds(20...100)) { [unowned self] in begin() }

@@ -142,7 +142,7 @@ final class Revoker: Client {
     }
 
     private func revoke(_ user: [UInt8], at node: SimulatedNode) {
-        guard node.isRunning, node.brokers[0].featureLevel >= FeatureLevel.clusterRecords else { return }
+        guard node.isRunning, node.brokers[0].placement != nil else { return }
         let known = node.records.known
         let record = known.revocations.newRevocation(of: user, for: .seconds(30 * 86_400), at: node.wall)
         // Another user's revocation ends during the run, so that the control leader removes it.
@@ -162,7 +162,7 @@ final class Revoker: Client {
         let lives = node.cluster.nodes.map(\.life)
         node.brokers[0].awaitMembers(withRecords: revision) { [unowned self, unowned node] spread in
             // A node that has restarted has older records until it has read its log.
-            guard spread.isListComplete, lives == node.cluster.nodes.map(\.life) else { return }
+            guard lives == node.cluster.nodes.map(\.life) else { return }
             // A restored majority can take back records that a running node has confirmed.
             guard !simulation.mayHaveLostWrites else { return }
             let members = node.brokers[0].control.members.filter { !spread.unreached.contains($0.name) }

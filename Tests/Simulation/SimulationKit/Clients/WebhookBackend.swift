@@ -170,10 +170,8 @@ final class WebhookBackend: Client {
         simulation.fail("the webhook got \(room) \(place.offset) before \(before.offset), although \(kept)")
     }
 
-    /// During an upgrade, a node that does not know the new feature level yet may release the hold.
     private func noteHold(of room: RoomName, at node: SimulatedNode) {
-        guard heldFrom[room] == nil, simulation.swarm.firstLevel >= FeatureLevel.messageIdentity,
-            let state = node.state(of: simulation.swarm.partition(of: room)),
+        guard heldFrom[room] == nil, let state = node.state(of: simulation.swarm.partition(of: room)),
             state.cursorDetails(settings.consumer, in: room).backlogLimit == WebhookBackend.largeBacklog
         else { return }
         heldFrom[room] = state.head(of: room).next
@@ -186,7 +184,6 @@ final class WebhookBackend: Client {
 
     /// Every message that a room retains or has held was accepted at least once.
     override func check(in cluster: SimulatedCluster) {
-        guard cluster.latestControl?.featureLevel ?? 1 >= FeatureLevel.roomOperations else { return }
         let mayHaveLost = simulation.mayHaveLostWrites
         for room in rooms {
             guard let state = committedState(of: room, in: cluster) else { continue }

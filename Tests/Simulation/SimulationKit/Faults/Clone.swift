@@ -38,7 +38,7 @@ extension SimulatedCluster {
     func cloneDisk() {
         let node = nodes[fragileNode]
         guard let image = node.image else { return takeImage(of: node) }
-        guard clone == nil, let control = latestControl, control.featureLevel >= FeatureLevel.doubtfulVotes,
+        guard clone == nil, let control = latestControl, control.featureLevel >= FeatureLevel.oldestServed,
             mayRollBack(node, to: image)
         else { return }
         node.image = nil

@@ -6,7 +6,6 @@ import Raft
 extension SimulatedCluster {
     /// Alters a log on one node's disk, and waits until it matches the other replicas again. The node may be the owner.
     func changeLog() -> Bool {
-        guard latestControl?.featureLevel ?? 1 >= FeatureLevel.replicaComparison else { return true }
         guard simulation.wait(quietTimeout, "the replicas catch up", { [unowned self] in isQuiet }) else {
             return false
         }

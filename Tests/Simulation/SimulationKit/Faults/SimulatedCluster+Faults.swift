@@ -124,8 +124,8 @@ extension SimulatedCluster {
             until(faultRandom.milliseconds(100...1200)) { node.disk.faults.capacity = nil }
         case .bitFlip: flipBits()
         case .clockJump:
-            // Until it has raised its feature level, a cluster relies on each owner's clock.
-            if swarm.agreesOnTime, latestControl?.featureLevel ?? 1 < FeatureLevel.pulses { return }
+            // A cluster has no time of its own before it knows its members.
+            if swarm.agreesOnTime, !isFounded { return }
             var node = someNode()
             let hour: Int64 = 3_600_000
             var offset = faultRandom.pick([-hour, -1000, 0, 1000, hour])

@@ -38,8 +38,7 @@ extension SimulatedCluster {
         let lacking = nodes.filter { $0.image == nil }
         var order = nodes.filter { $0.image != nil && $0.isRunning }
         for node in lacking { takeImage(of: node) }
-        // Older members do not understand the messages of a node in doubt.
-        guard latestControl?.featureLevel ?? 1 >= FeatureLevel.doubtfulVotes else { return }
+        guard isFounded else { return }
         faultRandom.shuffle(&order)
         var left = faultRandom.pick([1, 2, 3])
         for node in order where left > 0 {

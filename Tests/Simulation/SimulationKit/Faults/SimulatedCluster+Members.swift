@@ -41,6 +41,9 @@ extension SimulatedCluster {
         }
     }
 
+    /// The control group has recorded its first members and their level.
+    var isFounded: Bool { latestControl?.featureLevel ?? 0 >= FeatureLevel.oldestServed }
+
     /// All members run the current version, and the cluster has raised its feature level.
     var isUpgraded: Bool { latestControl?.featureLevel == FeatureLevel.newest }
 

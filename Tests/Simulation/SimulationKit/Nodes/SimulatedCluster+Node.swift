@@ -78,8 +78,9 @@ extension SimulatedCluster {
             } else {
                 settings.featureLevel = node.supportedLevel
             }
-            if node.agreed == nil, !node.hasFormed, !node.isSpare, swarm.firstLevel >= FeatureLevel.introducedLevels {
-                for founder in settings.nodes { settings.founderLevels[founder.id] = FeatureLevel.introducedLevels }
+            if !node.isSpare {
+                let founded = settings.region.startsAsStandby ? FeatureLevel.oldestServed : swarm.firstLevel
+                node.agreedLevel = max(node.agreedLevel, founded)
             }
             settings.agreedFeatureLevel = node.agreedLevel
             settings.lastAgreed = node.hasHadPeers ? node.agreed : nil
@@ -90,7 +91,6 @@ extension SimulatedCluster {
                 settings.keyMemory = MemoryLimit(bytes: 1, policy: .allKeysRandom)
             }
             if node.isInDoubt {
-                settings.agreedFeatureLevel = latestControl?.featureLevel ?? 1
                 settings.doubt = node.directory.doubt
                 settings.hasLostRecords = settings.doubt == .all
             }
@@ -415,7 +415,6 @@ extension SimulatedCluster {
             node.agreedLevel = max(node.agreedLevel, level)
             if members.count > 1 { node.hasHadPeers = true }
         case .records(let records, let overrules): node.records.adopt(records, overrules: overrules, at: node)
-        case .formed: node.hasFormed = true
         case .cluster, .leave: break
         }
     }

@@ -64,7 +64,6 @@ final class SimulatedNode {
     var lossyPeers: [NodeID] = []
     /// The highest feature level that its binary supports.
     var supportedLevel: UInt16
-    var hasFormed = false
     /// The feature level of the cluster, as the node keeps it for its next start.
     var agreedLevel: UInt16 = 1
     /// The only member of a cluster starts with its own file, as in `BrokerShards`.
@@ -149,7 +148,7 @@ final class SimulatedNode {
 
     var isRunning: Bool { !brokers.isEmpty }
 
-    var takesDetours: Bool { isRunning && !isPaused && supportedLevel >= FeatureLevel.lossyLinks }
+    var takesDetours: Bool { isRunning && !isPaused }
 
     var name: String { "n\(id)" }
 

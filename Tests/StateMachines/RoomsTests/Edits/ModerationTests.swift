@@ -66,18 +66,4 @@ import Testing
         _ = try partition.send(RoomOperation.erase(Partition.editable, .messages([1]), epoch: 0).encoded())
         #expect(found("ann").isEmpty)
     }
-
-    @Test func `a cluster below feature level 6 gets changes in the former format, and no new tags`() throws {
-        var message = Partition.message("'a'")
-        message.change = MessageChange(.edit, of: 1)
-        func command() -> PublishCommand {
-            PublishCommand(Partition.editable, changing: message, ChangeTerms(), by: Author(.backend))
-        }
-        let former = command()
-        message.change?.editor = .backend
-        #expect(command() != former)
-        #expect(command().withoutEditor == former)
-        message.change?.replacesTags = true
-        #expect(command().withoutEditor == nil)
-    }
 }

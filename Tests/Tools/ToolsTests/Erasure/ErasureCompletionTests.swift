@@ -8,15 +8,6 @@ import Testing
 @testable import Rooms
 
 @Suite(.ownThread, .timeLimit(.minutes(5))) struct ErasureCompletionTests {
-    @Test("a member without erasure fails the command before it waits for owners, and one that is down does not")
-    func olderMember() throws {
-        var report = ErasureClient.Report(node: "n2")
-        try ErasureJob.expectSupport(in: [report])
-        report.isTooOld = true
-        let reports: [ErasureClient.Report] = [report]
-        #expect(throws: (any Error).self) { try ErasureJob.expectSupport(in: reports) }
-    }
-
     @Test("a folder that cannot be listed is an obstacle, and a missing one is not")
     func unreadableFolder() throws {
         let folder = try TemporaryDirectory()

@@ -18,8 +18,6 @@ import Testing
     private struct NoOwner: Error {}
 
     private struct EmptyRooms: RoomTarget {
-        func carried(_ message: MessageBody) -> MessageBody { message }
-
         func call(_ call: RestoreCall) async throws -> RestoreAnswer {
             var answer = RestoreAnswer()
             if case .publish(let commands) = call {

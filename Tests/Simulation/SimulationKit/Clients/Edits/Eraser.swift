@@ -88,7 +88,7 @@ final class Eraser: Client {
         let original = Publication(offset: position.offset, timestamp: 1, body: copy.encoded()[...])
         copy.origin = MessageOrigin(copying: original, of: room, epoch: position.epoch)
         request { broker, _ in
-            if broker.hub.acceptsOrigins {
+            if broker.hub.acceptsOperations {
                 broker.hub.publish(.nobody, room: Eraser.roomOfCopies, body: copy.encoded()[...])
             }
         }

@@ -12,8 +12,7 @@ final class SecretScripts: RESPClient {
 
     override func begin() {
         guard !isStopped else { return }
-        // Below this level, a key partition does not count its messages.
-        if !isWaiting, simulation.primary.nodes.allSatisfy({ $0.agreedLevel >= FeatureLevel.keyEffects }) {
+        if !isWaiting, simulation.primary.isFounded {
             count += 1
             let secret = "\"scripted-\(count)-\""
             let script = "redis.call('INCR', KEYS[1]) return redis.call('PUBLISH', ARGV[1], ARGV[2])"
