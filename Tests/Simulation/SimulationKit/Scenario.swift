@@ -19,6 +19,7 @@ package enum Feature: CaseIterable, Sendable {
     case streams
     /// The reloads make a room start and stop being stored.
     case classChanges
+    case plainChannels
 
     /// A run in which this has happened has really used the feature.
     package var witness: Sometimes {
@@ -48,6 +49,7 @@ package enum Feature: CaseIterable, Sendable {
         case .reloads: .reloaded
         case .streams: .streamExact
         case .classChanges: .classChanged
+        case .plainChannels: .channelBecameRoom
         }
     }
 }
@@ -123,6 +125,7 @@ package struct Scenario: Equatable, Sendable {
             if feature == .outbox { return SplitMix64.mix(seed &+ 6) % 16 < featureShare }
             if feature == .replicaReads { return SplitMix64.mix(seed &+ 7) % 16 < featureShare }
             if feature == .reloads || feature == .classChanges { return SplitMix64.mix(seed &+ 9) % 16 < featureShare }
+            if feature == .plainChannels { return SplitMix64.mix(seed &+ 31) % 16 < featureShare }
             if feature == .streams { return SplitMix64.mix(seed &+ 12) % 16 < featureShare }
             return random.chance(feature == .standby || feature == .upgrade ? 4 : featureShare, in: 16)
         }

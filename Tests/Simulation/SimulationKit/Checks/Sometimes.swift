@@ -122,6 +122,7 @@ package enum Sometimes: String, CaseIterable, Sendable {
     case replicaAnswered = "read answered by a replica that is not the owner"
     case reloaded = "a node reloaded its file"
     case classChanged = "a subscriber's room started or stopped being stored"
+    case channelBecameRoom = "a plain channel's messages were stored once a client had a position in it"
     case pusherChannelsExact = "a Pusher webhook's receiver knew the channels after changes of their prefix"
     case streamExact = "every message of a durable stream found once"
     case webhookDelivered = "webhook delivered"

@@ -68,6 +68,7 @@ enum Workload {
         case .reloads:
             return [Reloader(simulation)] + (simulation.scenario.has(.lifecycle) ? [PusherBackend(simulation)] : [])
         case .classChanges: return times(3) { ClassWatcher(simulation) }
+        case .plainChannels: return times(3) { ChannelVisitor(simulation) }
         case .streams:
             return [StreamAppender(simulation), Reader(simulation, rooms: [StreamAppender.room.description])]
         case .replicaReads:

@@ -122,8 +122,9 @@ extension SimulatedCluster {
     private func chooseConfiguration(of node: SimulatedNode) {
         node.hasOldConfiguration = false
         guard swarm.nodes > 2, node.agreed != nil, !nodes.contains(where: \.hasOldConfiguration) else { return }
-        // The agreement on editable namespaces comes last.
+        // The agreement on editable namespaces and plain channels comes last.
         if scenario.has(.edits), node.agreed?.settings.namespaces.hasEditableRooms != true { return }
+        if scenario.has(.plainChannels), node.agreed?.settings.namespaces.hasPlainChannels != true { return }
         node.hasOldConfiguration = SplitMix64.mix(seed &+ UInt64(node.index) << 40 &+ UInt64(node.life)) % 3 == 0
         if node.hasOldConfiguration { sometimes.note(.oldFile) }
     }
