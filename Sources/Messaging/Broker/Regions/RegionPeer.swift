@@ -140,7 +140,9 @@ final class RegionPeer {
 
     var namespacesDigest: UInt64 {
         var writer = ByteWriter()
-        context.shared.namespaces.encode(into: &writer)
+        // During an upgrade, equal files lead to different agreements.
+        let common = UInt16(clamping: min(level, last?.hello.featureLevel ?? level))
+        context.shared.namespaces.limited(to: common).encode(into: &writer)
         return UInt64(CRC32C.checksum(writer.bytes))
     }
 

@@ -94,7 +94,12 @@ final class RoomOwner: Owner {
 
     override var isBegun: Bool { state.epochSeed != 0 && !isInDoubt }
 
-    private var namespaces: NamespaceTable { context.shared.namespaces }
+    /// What all replicas can read. A partition with plain channels proves the feature level, which a starting node may
+    /// not know yet.
+    private var namespaces: NamespaceTable {
+        let isProven = state.namespaces?.hasPlainChannels == true
+        return isProven ? context.shared.namespaces : context.shared.namespaces.limited(to: context.featureLevel)
+    }
 
     override func configuration() -> [UInt8]? {
         guard !isBegun || state.namespaces != namespaces else { return nil }
