@@ -28,8 +28,7 @@ final class ShardContext {
     var own: SharedSettings
     /// The settings that this node follows: those that the cluster has agreed on, or else those of its own file.
     var shared: SharedSettings
-    /// False until `control` and the records are the cluster's, and not defaults. The hub follows at the next tick,
-    /// together with the feature level.
+    /// False until `control` and the records are the cluster's, and not defaults. The hub follows at the next tick.
     var knowsCluster: Bool
     /// True until this node knows that the cluster has formed. See `LevelRise`.
     private(set) var isForming: Bool
@@ -94,7 +93,7 @@ final class ShardContext {
         hub.knowsCluster = knowsCluster
         isForming = settings.lastAgreed == nil
         awaitsLevel = settings.isEstablished && settings.agreedFeatureLevel < settings.wantedFeatureLevel
-        hub.follow(featureLevel: max(settings.agreedFeatureLevel, FeatureLevel.oldestServed))
+        hub.hasCluster = true
         random = Xoshiro256(seed: settings.seed)
         run = settings.run ?? RunID(SplitMix64.mix(settings.seed))
         deliveries = ShardCount(partOf: settings.nodeDeliveries)

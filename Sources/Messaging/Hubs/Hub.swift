@@ -26,8 +26,6 @@ package final class Hub {
     /// After this time, the node may have missed changes of users and revocations. Edges then leave their clients'
     /// input unread until it has caught up, which moves the time.
     package var defersInputAfter = Instant.distantFuture
-    /// See `ShardContext.featureLevel`. Redis mode has no levels.
-    package private(set) var featureLevel = FeatureLevel.initial
     /// Set while the cluster is not the primary. The hub refuses best-effort publishes and named consumers with it;
     /// the relays refuse all other writes.
     package var writeRefusal: RequestError? {
@@ -141,10 +139,10 @@ package final class Hub {
 
     package var settings: HubSettings { context.settings }
 
-    /// Called by a node that has a cluster, as opposed to one in Redis mode.
-    package func follow(featureLevel level: UInt16) {
-        featureLevel = level
-        context.hasCluster = true
+    /// False in Redis mode.
+    package var hasCluster: Bool {
+        get { context.hasCluster }
+        set { context.hasCluster = newValue }
     }
 
     package var keyedRooms: KeyedRooms {

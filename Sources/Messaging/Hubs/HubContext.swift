@@ -8,7 +8,7 @@ final class HubContext {
     private(set) var wall: Timestamp = 0
     /// See `Hub.directives`.
     var directives: [EdgeDirective] = []
-    /// False in Redis mode.
+    /// See `Hub.hasCluster`.
     var hasCluster = false
     var supportsPlainChannels = false
     /// See `Hub.writeRefusal`.

@@ -30,7 +30,7 @@ package final class SettingsAgreement: Sendable {
     private let logger: Logger
     /// Returns the cluster's feature level, or nil until this node has joined. Settings that need a higher one await
     /// that level, not a majority.
-    package let featureLevel: @Sendable () -> UInt16?
+    private let featureLevel: @Sendable () -> UInt16?
 
     package init(
         _ setup: any NodeStart,
@@ -73,7 +73,7 @@ package final class SettingsAgreement: Sendable {
 
     /// A reload has changed settings that the cluster has not agreed on yet.
     package var awaitsMajority: Bool {
-        let own = own.limited(to: featureLevel() ?? FeatureLevel.initial)
+        let own = own
         return agreed.map { $0.namespaces != own.namespaces || $0.keyCategories != own.keyCategories } ?? false
     }
 
@@ -109,7 +109,7 @@ package final class SettingsAgreement: Sendable {
 
     /// Where a file differs from what the cluster has agreed on.
     private func differences(of file: SharedSettings) -> [SharedSettings.Difference] {
-        agreed.map(file.limited(to: featureLevel() ?? FeatureLevel.initial).differences) ?? []
+        agreed.map(file.limited(to: featureLevel() ?? FeatureLevel.oldestServed).differences) ?? []
     }
 
     package var differingSettings: [String] { differences(of: own).map(\.setting) }

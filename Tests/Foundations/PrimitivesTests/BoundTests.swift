@@ -67,23 +67,23 @@ import Testing
     func featureLevels() {
         typealias Level = FeatureLevel
         let second = [
-            Level.pulses, Level.clusterRecords, Level.formerMembers, Level.adminForwarding, Level.roomCleanup,
-            Level.senderNames, Level.largeCommands, Level.scripting, Level.geo, Level.hyperLogLog, Level.fieldExpiry,
+            Level.formerMembers, Level.largeCommands, Level.scripting, Level.geo, Level.hyperLogLog, Level.fieldExpiry,
             Level.keyCategories, Level.keyExport, Level.keyspaceV2,
         ]
         let third = [
-            Level.memoryReports, Level.sharedSettings, Level.presence, Level.readLeases, Level.roomOperations,
-            Level.replicaCounts, Level.replicaComparison, Level.doubtfulVotes, Level.sizedReplyParts, Level.userCursors,
-            Level.patternDeltas, Level.backup, Level.sessionCalls, Level.senderInfo, Level.scriptLimits,
-            Level.keyspaceV3,
+            Level.sharedSettings, Level.scriptLimits, Level.keyspaceV3,
         ]
         let fourth = [
-            Level.messageIdentity, Level.linkShedding, Level.scriptAudit, Level.replayReports, Level.pacedExpiry,
-            Level.meshInquiries, Level.emulation, Level.quotas, Level.boundedStreamNodes, Level.redis8Commands,
-            Level.cacheInvalidation, Level.epochConditions, Level.rdbDialects, Level.durableStreams, Level.quiescence,
-            Level.priorityShedding, Level.standby,
+            Level.boundedStreamNodes, Level.redis8Commands, Level.cacheInvalidation, Level.epochConditions,
+            Level.rdbDialects,
         ]
-        #expect([second, third, fourth].map { Set($0) } == [[2], [3], [4]])
-        #expect(Set([Level.keyEffects, Level.roomIndex, Level.recordedDoubt, Level.keptTails]) == [5])
+        let fifth = [
+            Level.keyEffects, Level.edits,
+        ]
+        let sixth = [
+            Level.redis810Commands, Level.scriptSubscribers, Level.forwardingLimit, Level.manyRevocations,
+            Level.introducedLevels,
+        ]
+        #expect([second, third, fourth, fifth, sixth].map { Set($0) } == [[2], [3], [4], [5], [6]])
     }
 }

@@ -8,7 +8,7 @@ import Rooms
 /// The states of the three state machines, as they are inside a snapshot file.
 extension Harness {
     static let roomSnapshot = Harness("room-snapshot") {
-        try levels.map { try SampleRooms.partition(level: $0).encodeSnapshot(withIndex: $0 >= FeatureLevel.roomIndex) }
+        try levels.map { try SampleRooms.partition(level: $0).encodeSnapshot(withIndex: $0 >= 5) }
     } run: { input in
         try reload(input) { try PartitionState(partition: SampleRooms.id, snapshot: $0).encodeSnapshot() }
     }

@@ -75,8 +75,7 @@ package final class Mesh: @unchecked Sendable {
     package static let asking: UInt64 = 1 << 8
     /// Set by a node that may dial out of turn, only to find out whether it was removed by force.
     private static let inquiring: UInt64 = 1 << 10
-    /// When this node starts dialling out of turn. If nil, it never does.
-    private var inquiresFrom: Instant?
+    private var isInquiring = false
     private static let outOfTurn = "the smaller name dials"
 
     /// Handshakes that ended with a refusal, a timeout or invalid data.
@@ -257,7 +256,7 @@ package final class Mesh: @unchecked Sendable {
 
     /// Also dials the peers that should dial this node but never have. A peer that has removed this node by force would
     /// not dial it, but reports the removal when dialled. Must be called on the shard's loop.
-    package func inquire(after delay: Interval) { inquiresFrom = MonotonicClock.now() + delay }
+    package func inquire() { isInquiring = true }
 
     /// Changes the certificates for new links. Must be called on the shard's loop.
     package func use(_ tls: TLSContext?) { settings.tls = tls }
@@ -369,7 +368,7 @@ package final class Mesh: @unchecked Sendable {
         guard peers[index].peer.port != 0 else { return false }
         if isDialler(to: peers[index].peer.name) || dialsAllFrom ?? .distantFuture <= now { return true }
         // A node that dials all peers learns of its removal anyway.
-        return dialsAllFrom == nil && peers[index].statistics.connects == 0 && inquiresFrom ?? .distantFuture <= now
+        return dialsAllFrom == nil && peers[index].statistics.connects == 0 && isInquiring
     }
 
     func peerIndex(named name: String) -> Int? { peers.firstIndex { $0.peer.name == name && !$0.isGone } }
@@ -502,7 +501,7 @@ package final class Mesh: @unchecked Sendable {
             node: identity.node,
             incarnation: identity.incarnation,
             features: identity.features | (witness == nil ? 0 : WatermarkFrame.feature)
-                | (inquiresFrom == nil ? 0 : Mesh.inquiring) | (settings.detourAfter == nil ? 0 : DetourFrame.feature)
+                | (isInquiring ? Mesh.inquiring : 0) | (settings.detourAfter == nil ? 0 : DetourFrame.feature)
                 | levelBit,
             nonce: nonce
         )
@@ -614,7 +613,7 @@ package final class Mesh: @unchecked Sendable {
         if let dialled { dialEnded(dialled) }
         guard !isStopped else { return }
         let reason = link.reason ?? "no reason"
-        let isInquiry = link.role == .dialler ? inquiresFrom != nil : (link.peer?.features ?? 0) & Mesh.inquiring != 0
+        let isInquiry = link.role == .dialler ? isInquiring : (link.peer?.features ?? 0) & Mesh.inquiring != 0
         if let index = dialled {
             let peer = peers[index].peer
             let problem = "\(hostAndPort(peer.host, peer.port)): \(reason)"

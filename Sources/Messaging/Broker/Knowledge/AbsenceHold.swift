@@ -29,9 +29,9 @@ final class AbsenceHold {
     private var bytes = 0
     /// How many peers were up and not suspected at the last call of `beginIfBack`.
     private var heard = 0
-    /// True while the feature level is about to rise (`LevelRise`), which takes a majority. It is updated at ticks, as
-    /// is the hub's level. Input waits rather than the listeners, so that a start that fails to open them ends before
-    /// the level has risen, and can be rolled back.
+    /// True while the feature level is about to rise (`LevelRise`), which takes a majority. It is updated at ticks.
+    /// Input waits rather than the listeners, so that a start that fails to open them ends before the level has risen,
+    /// and can be rolled back.
     private var awaitsLevel: Bool
 
     init(_ context: ShardContext) {

@@ -82,7 +82,7 @@ final class NodeMesh: Sendable {
         links.follow(setup, loop: shard.loop)
         let mesh = NodeMesh(links: links, bootstrap: bootstrap, loop: shard.loop, inboxes: inboxes)
         await mesh.introduce(search.introduction)
-        if storage.members != nil { try await shard.loop.submit { links.inquire(after: .zero) }.get() }
+        if storage.members != nil { try await shard.loop.submit { links.inquire() }.get() }
         return mesh
     }
 

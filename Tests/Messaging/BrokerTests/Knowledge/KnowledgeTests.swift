@@ -35,7 +35,7 @@ import Testing
         }
         #expect((10..<5000).contains(waited))
         #expect(knowsRevocation(broker))
-        #expect(broker.hub.featureLevel == level)
+        #expect(broker.featureLevel == level)
     }
 
     @Test(arguments: 1...3)

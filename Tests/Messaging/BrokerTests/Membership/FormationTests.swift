@@ -101,7 +101,7 @@ import Testing
         let broker = cluster.broker(1)
         for _ in 0..<200 {
             let isDeferring = broker.defersInputAfter < broker.context.now
-            try #require(isDeferring || broker.hub.featureLevel == FeatureLevel.newest)
+            try #require(isDeferring || broker.featureLevel == FeatureLevel.newest)
             try #require(broker.context.shared.keyCategories == KeyCategories([Self.profiles]))
             cluster.run(milliseconds: 10)
         }
@@ -150,7 +150,7 @@ import Testing
         try [2, 3].forEach(start)
         cluster.announceLevels(Self.newest)
         #expect(awaitInput(of: cluster) < 4000)
-        #expect(cluster.broker(1).hub.featureLevel == FeatureLevel.newest)
+        #expect(cluster.broker(1).featureLevel == FeatureLevel.newest)
         #expect(cluster.broker(1).control.agreed?.settings.keyCategories == KeyCategories([Self.profiles]))
     }
 

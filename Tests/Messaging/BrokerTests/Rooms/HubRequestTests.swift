@@ -23,7 +23,7 @@ import Testing
     @Test("requests for pages wait for a place in the window, and fail together with one that was sent")
     func pages() {
         let scene = HubScene()
-        scene.hub.follow(featureLevel: FeatureLevel.newest)
+        scene.hub.hasCluster = true
         func ask(_ limits: ClosedRange<Int>) {
             for limit in limits { scene.hub.table(scene.token, query: TableQuery(room: scene.room, limit: limit)) }
         }
@@ -141,7 +141,7 @@ import Testing
     @Test("operations and tables need a stored room that is in the cluster")
     func operations() {
         let scene = HubScene()
-        scene.hub.follow(featureLevel: FeatureLevel.newest)
+        scene.hub.hasCluster = true
         func request(_ room: RoomName) {
             let schedule = RoomOperation.schedule(room, ScheduledMessage(id: [1], due: 0, body: Array(body)), delay: 0)
             for operation in [schedule, .clear(room), .clearTable(room)] { scene.hub.perform(scene.token, operation) }

@@ -167,8 +167,6 @@ import Testing
     @Test("a table without editable namespaces leaves the partition's format alone")
     func format() throws {
         let table = NamespaceTable([NamespacePolicy(edits: EditRules(maxBytes: 7, allowsSenders: true))])
-        #expect(table.limited(to: 4) == NamespaceTable([]))
-        #expect(table.limited(to: 5) == table)
         var partition = try Partition()
         try partition.entry { $0.adopt(format: PartitionFormat.adopted(at: FeatureLevel.edits)) }
         #expect(!partition.state.mayHaveChanges)

@@ -131,7 +131,7 @@ import Testing
         standby.header.completeUntil = 3000
         var replaced = BackupSample(2, since: 1, at: 5000, raw: CopyCommand.endLoad.encoded)
         // The sample has only the end of a load. From level 5 on, a restore would replay it to look for erasures.
-        replaced.header.cut.featureLevel = FeatureLevel.standby
+        replaced.header.cut.featureLevel = FeatureLevel.edits - 1
         let rows: [(second: BackupSample, until: Timestamp?, expected: String)] = [
             (written, 1499, "nothing in this backup is from before"),
             (replaced, 4999, ", or up to 1970-01-01T00:00:01Z"),
