@@ -145,6 +145,12 @@ package final class Hub {
         set { context.hasCluster = newValue }
     }
 
+    /// Whether the cluster's feature level allows plain channels.
+    package var supportsPlainChannels: Bool {
+        get { context.supportsPlainChannels }
+        set { context.supportsPlainChannels = newValue }
+    }
+
     package var keyedRooms: KeyedRooms {
         get { context.settings.keyedRooms }
         set { context.adopt(newValue) }

@@ -47,6 +47,7 @@ package struct SharedSettings: Equatable, Sendable {
     /// Returns these settings without what nodes at this feature level cannot read.
     package func limited(to level: UInt16) -> SharedSettings {
         var limited = self
+        limited.namespaces = namespaces.limited(to: level)
         if level < FeatureLevel.idempotencyMemory { limited.idempotencyLimit = PartitionState.initialIdempotencyLimit }
         if level < FeatureLevel.longScripts { limited.scriptInstructions = Keyspace.initialScriptInstructions }
         return limited

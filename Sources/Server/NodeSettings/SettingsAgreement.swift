@@ -73,7 +73,7 @@ package final class SettingsAgreement: Sendable {
 
     /// A reload has changed settings that the cluster has not agreed on yet.
     package var awaitsMajority: Bool {
-        let own = own
+        let own = own.limited(to: featureLevel() ?? FeatureLevel.oldestServed)
         return agreed.map { $0.namespaces != own.namespaces || $0.keyCategories != own.keyCategories } ?? false
     }
 

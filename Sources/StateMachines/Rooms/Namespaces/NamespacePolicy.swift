@@ -139,6 +139,14 @@ package struct NamespaceTable: Equatable, Sendable {
     package var hasEditableRooms: Bool { policies.contains { $0.edits != nil } }
     package var hasPlainChannels: Bool { policies.contains { !$0.storesRedisPublishes } }
 
+    /// Returns the table without what nodes at this feature level cannot read.
+    package func limited(to level: UInt16) -> NamespaceTable {
+        guard level < FeatureLevel.plainChannels, hasPlainChannels else { return self }
+        var readable = policies
+        for row in readable.indices { readable[row].storesRedisPublishes = true }
+        return NamespaceTable(readable, limits: limits)
+    }
+
     /// In the byte of the delivery class: `EditRules` follow the other settings.
     private static let editsFlag: UInt8 = 128
     /// In the same byte: `storesRedisPublishes` is false.
