@@ -1,7 +1,6 @@
 import Primitives
 
-/// A message that each node sends once a second, with its time and whether its disk has free space. Understood since
-/// feature level 2.
+/// A message that each node sends once a second, with its time and whether its disk has free space.
 ///
 /// `sent` and `echo` are readings of monotonic clocks. Only the node that made a reading can compare it with others.
 package struct NodePulse: Equatable, Sendable {

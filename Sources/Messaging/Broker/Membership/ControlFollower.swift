@@ -13,10 +13,15 @@ final class ControlFollower {
     private var knownCluster: ClusterID?
     /// The version of the placement table that was last reported.
     private var installedVersion: UInt64 = 0
+    /// The feature level at which owners were last told of the settings.
+    private var followedLevel: UInt16
 
     private let context: ShardContext
 
-    init(_ context: ShardContext) { self.context = context }
+    init(_ context: ShardContext) {
+        self.context = context
+        followedLevel = context.featureLevel
+    }
 
     // MARK: Starting
 
@@ -160,7 +165,9 @@ final class ControlFollower {
             $0.revision < $1.revision
         }
         let shared = context.isAlone ? context.own : newest?.settings ?? context.own
-        guard shared != context.shared else { return }
+        // A higher level lets owners write settings that they have had to leave out.
+        let hasRisen = exchange(&followedLevel, with: context.featureLevel) != context.featureLevel
+        guard shared != context.shared || hasRisen else { return }
         context.shared = shared
         for relay in context.relays.all { relay.settingsChanged() }
         for replica in context.replicas.all {

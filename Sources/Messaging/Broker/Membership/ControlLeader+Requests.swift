@@ -93,6 +93,6 @@ extension ControlLeader {
 }
 
 extension ControlReply {
-    /// The leader takes one change at a time. Older versions send the same text, and callers compare it.
+    /// The leader takes one change at a time. Callers compare the text, so it must not change.
     package static let isChanging = ControlReply.refused("another change is under way: try again")
 }

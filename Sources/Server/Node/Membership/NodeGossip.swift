@@ -190,7 +190,7 @@ final class NodeGossip: @unchecked Sendable {
     }
 
     /// A node that replaces one of an earlier release serves the same clients, although its directory is empty. It
-    /// exits before it links to the members. They may have admitted it by then, and wait for its next start.
+    /// exits before it announces a level, so no leader admits it.
     private func checkDefaults(beside members: [Member]) {
         let hasEarlier = members.contains {
             $0.state.isLive && !$0.metadata.isJoining && EarlierRelease.includes(version: $0.metadata.version)

@@ -2,7 +2,7 @@ import Hubs
 import Primitives
 
 /// Limits the fan-out of low-priority best-effort rooms while the shard's loop is far behind. Admission alone cannot
-/// prevent that: a few messages to a large room are enough, and older nodes admit everything.
+/// prevent that: a few messages to a large room are enough.
 struct FanOutShedder {
     struct Loss {
         let room: HubRoomID
