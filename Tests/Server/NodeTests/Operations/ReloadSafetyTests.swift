@@ -101,7 +101,7 @@ import Testing
             (allow + rooms("hr:"), staff, "rooms hr:"),
             (allow + rooms("hr:"), "publish_roles = ['staff']", "rooms hr:"),
             (rooms("a", "anonymous_subscribe = true"), staff, "rooms a"),
-            (rooms("a", staff), "subscribe_url = 'http://127.0.0.1:1'", "rooms a"),
+            ("connect_headers = []\n" + rooms("a", staff), "subscribe_url = 'http://127.0.0.1:1'", "rooms a"),
             (rooms("a", "publish_roles = ['*']", "keyed = true"), "client_key = 'user_id'", "rooms a"),
             (open, Self.app + "room_prefix = 'shop:'", "pusher_app a"),
             (Self.app, "client_events = false", "client_events"),
