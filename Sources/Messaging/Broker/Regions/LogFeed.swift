@@ -62,14 +62,16 @@ final class LogFeed {
     private static func contradicts(_ pull: RegionMessage.Pull, _ raft: RaftNode, seed: UInt64) -> Bool {
         let position = pull.position
         guard pull.historySeed != 0, position.index <= raft.appliedIndex else { return true }
-        guard position.index >= raft.firstIndex else { return pull.historySeed != seed || mayLack(position, raft) }
+        guard position.index >= raft.firstIndex else {
+            return pull.historySeed != seed || mayLack(position, near: raft.run(nearestTo: position.index))
+        }
         // A leader that began new epochs may have reused the term of the entries that were lost.
         return raft.term(at: position.index) != position.term || pull.historySeed != seed && position.term == raft.term
     }
 
     /// Whether an entry below the retained log may be missing from this history.
-    private static func mayLack(_ position: SourcePosition, _ raft: RaftNode) -> Bool {
-        guard position.term > 0, let run = raft.run(nearestTo: position.index) else { return false }
+    static func mayLack(_ position: SourcePosition, near run: TermStart?) -> Bool {
+        guard position.term > 0, let run else { return false }
         guard run.index > position.index else { return run.term != position.term }
         // The entry's term is forgotten. Only a restart can have lost the entry, and each restart skips terms.
         return run.term < position.term || run.term - position.term >= RegionSettings.skippedTerms.lowerBound

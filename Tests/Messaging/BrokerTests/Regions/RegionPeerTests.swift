@@ -37,8 +37,8 @@ import Testing
         expectSame([peer.problem != nil, peer.current != nil, peer.isCalling], [false, false, false])
     }
 
-    @Test func `a standby keeps its users and reports a conflict if the primary's records stay older`() throws {
-        let pair = try RegionPair(westNodes: 1)
+    @Test func `at level 6, a standby reports a conflict if the primary's records stay older`() throws {
+        let pair = try RegionPair(westNodes: 1) { $1.featureLevel = FeatureLevel.offeredRecords - 1 }
         pair.run(2000)
         let (control, user) = (pair.east.disk(1).filter { $0.0 == .control }, RecordPrefix.users + [1])
         let revision = pair.east.broker(1).control.records.revision

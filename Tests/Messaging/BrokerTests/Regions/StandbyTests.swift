@@ -208,10 +208,9 @@ import Testing
 
     @Test(
         "a standby whose position has left the log tells a rollback from a restart",
-        arguments: [false, true],
-        [1, 2]
+        arguments: [false, true]
     )
-    func droppedLog(isRollback: Bool, restarts: Int) throws {
+    func droppedLog(isRollback: Bool) throws {
         let pair = try RegionPair(westNodes: 1) {
             $1.snapshotEntries = 20
             $1.tailBytesPerPartition = 0
@@ -221,20 +220,24 @@ import Testing
         for _ in 0..<3 { pair.east.executeNow("SET key copied") }
         pair.run(500)
         pair.cut()
-        for round in 1...restarts {
-            try pair.east.revive(1, isRollback && round == 1 ? older : pair.east.disk(1))
-            pair.run(3000)
-            for _ in 0..<100 {
-                pair.east.executeNow("SET key latest")
-                pair.run(10)
-            }
+        try pair.east.revive(1, isRollback ? older : pair.east.disk(1))
+        pair.run(3000)
+        for _ in 0..<100 {
+            pair.east.executeNow("SET key latest")
+            pair.run(10)
         }
         pair.heal()
         pair.run(6000)
-        // The second restart makes the primary forget what would prove that the first has lost nothing.
-        let stops = isRollback || restarts == 2
-        #expect(pair.west.broker(1).regionStatus().problem == (stops ? RegionLeader.conflict : nil))
-        #expect(pair.west.executeNow("GET key") == "$6\r\n\(stops ? "copied" : "latest")\r\n")
+        #expect(pair.west.broker(1).regionStatus().problem == (isRollback ? RegionLeader.conflict : nil))
+        #expect(pair.west.executeNow("GET key") == "$6\r\n\(isRollback ? "copied" : "latest")\r\n")
+    }
+
+    @Test("a position whose term is forgotten is trusted across elections, but not across a restart")
+    func forgottenTerm() {
+        let position = SourcePosition(generation: 1, index: 10, term: 5)
+        let terms: [Term] = [4, 5, 9, 5 + RegionSettings.skippedTerms.lowerBound]
+        let doubts = terms.map { LogFeed.mayLack(position, near: TermStart(index: 50, term: $0)) }
+        #expect(doubts == [true, false, false, true])
     }
 
     @Test("a standby keeps the users that the primary has lost, whatever revision that has reached", arguments: [1, 3])

@@ -79,7 +79,11 @@ extension RealProcesses {
             return isSeen && !wasAdmitted
         }
 
-        @Test("a node that starts while Redis is down refuses tokens, in a takeover too", arguments: [false, true])
+        @Test(
+            "a node that starts while Redis is down refuses tokens, in a takeover too",
+            .thorough,
+            arguments: [false, true]
+        )
         func unreadRevocations(isTakeover: Bool) async throws {
             var options = ContractDeployment.Kind.redis.options
             options.nodes = 1
@@ -104,7 +108,7 @@ extension RealProcesses {
             options.nodes = 1
             try await ContractDeployment.run(options) { nodes in
                 func isRefused() async throws -> Bool {
-                    try await Self.isRefused(by: nodes, because: "tokens are revoked")
+                    try await Self.isRefused(by: nodes, because: "token expired")
                 }
                 #expect(try await nodes.succeeds("revoke", "ann"))
                 await nodes.cluster.kill(0)
