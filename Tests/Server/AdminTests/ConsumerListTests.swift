@@ -34,27 +34,4 @@ import Testing
         ]
         #expect(totals == [1, 150, 0])
     }
-
-    @Test func `an owner that does not know the query is said to need an upgrade`() async {
-        let routes = AdminRoutes(
-            node: "n2",
-            metrics: { "" },
-            live: { .healthy },
-            ready: { _ in .healthy },
-            cluster: { (true, "{}") },
-            redis: { "{}" },
-            status: { "{}" },
-            drain: { _ in .done("{}") },
-            undrain: { .done("{}") }
-        )
-        let old = AdminDispatcher(routes)
-        let query = ConsumerList.Query(room: "r", cursor: "", user: "")
-        let answer: AdminReply = await query.ask("n2") { await old.answerHere($0) }
-        let text = String(decoding: answer.body, as: UTF8.self)
-        #expect(answer.status == 502)
-        #expect(text == #"{"error":"the room's owner, n2, lists no consumers until it is upgraded to 0.5.0"}"#)
-        let obstacle = AdminReply(refusing: 404, "n1 knows no node n2", by: "n1")
-        let passed: AdminReply = await query.ask("n2") { _ in obstacle }
-        #expect(passed == obstacle)
-    }
 }

@@ -11,10 +11,9 @@ package struct ConsumerList: AdminReport, Sendable {
         /// Only the cursors of this user. Empty: all.
         package let user: String
 
-        /// - Parameter send: passes a request to the room's owner.
-        package func ask(_ owner: String, send: (AdminRequest) async -> AdminReply) async -> AdminReply {
-            let request = AdminRequest(isPost: true, target: AdminDispatcher.consumers, body: Array(json().utf8))
-            return await send(request)
+        /// The request for the room's owner.
+        package var request: AdminRequest {
+            AdminRequest(isPost: true, target: AdminDispatcher.consumers, body: Array(json().utf8))
         }
     }
 

@@ -78,7 +78,7 @@ struct OperatorRooms: Sendable {
         guard let owner, owner != setup.own.id, let relay = backplane.relay else {
             return refusal(503, "the room has no owner at the moment")
         }
-        return await query.ask(owner) { await relay.pass($0, to: owner, within: .seconds(3)) }
+        return await relay.pass(query.request, to: owner, within: .seconds(3))
     }
 
     /// Nil unless this node owns the room.

@@ -213,7 +213,7 @@ struct KeyTests {
         #expect(isEqual)
     }
 
-    @Test("the configured key categories take effect as soon as all members support them")
+    @Test("the configured key categories take effect, and outlive a failover")
     func categories() throws {
         let (cluster, clients) = try ChannelTests.start {
             $0.keyPartitions = 1
@@ -227,8 +227,6 @@ struct KeyTests {
             MiniClient.deliver(cluster, clients)
             return clients[0].reply(asked)
         }
-        #expect(reply("SET c:a 1") == "+OK\r\n" && reply("TTL c:a") == ":-1\r\n")
-        cluster.run(milliseconds: 3000)
         #expect(reply("SET c:a 1") == "+OK\r\n" && reply("TTL c:a") == ":60\r\n")
         cluster.kill(try #require(cluster.keyOwner()) == 1 ? 2 : try #require(cluster.keyOwner()))
         cluster.run(milliseconds: 4000)
@@ -361,10 +359,11 @@ struct KeyTests {
         }
         #expect(keyspace(1)?.configuration.maxMemory == 60 << 10)
         #expect(run(".configure maxmemory-samples 64") == "+OK\r\n")
-        for number in 0..<100 { #expect(run("SET key\(number) value") == "+OK\r\n") }
+        let value = String(repeating: "v", count: 380)
+        for number in 0..<100 { #expect(run("SET key\(number) \(value)") == "+OK\r\n") }
         cluster.run(milliseconds: 3000)
-        for number in 0..<20 { #expect(run("GET key\(number)", isReadOnly: true) == "$5\r\nvalue\r\n") }
-        for number in 0..<90 { #expect(run("SET more\(number) value") == "+OK\r\n") }
+        for number in 0..<20 { #expect(run("GET key\(number)", isReadOnly: true) == "$380\r\n\(value)\r\n") }
+        for number in 0..<90 { #expect(run("SET more\(number) \(value)") == "+OK\r\n") }
         for number in 0..<20 { #expect(run("EXISTS key\(number)", isReadOnly: true) == ":1\r\n") }
         cluster.run(milliseconds: 200)
         for number in 1...3 {

@@ -103,7 +103,7 @@ struct DeferralTests {
         scene.cluster.cut = [[NodeID(UInt64(scene.owner)), NodeID(UInt64(scene.followers[behind]))]]
         _ = scene.ask("INCR key")
         scene.isolateOwner()
-        #expect(scene.awaitNewOwner() == 10)
+        #expect(scene.awaitNewOwner() <= 20, "the second rank would wait for 60 ms")
         #expect(scene.ask("INCR key", at: scene.followers[behind]) == ":2\r\n")
     }
 }

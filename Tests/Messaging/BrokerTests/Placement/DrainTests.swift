@@ -224,7 +224,10 @@ import Testing
         let newcomer = try #require(cluster.owner(of: rooms[0]))
         let (leaver, other) = (newcomer % 3 + 1, (newcomer + 1) % 3 + 1)
         let own = rooms.filter { cluster.owner(of: $0) == newcomer }
-        try cluster.restart(newcomer, restored: cluster.disk(newcomer))
+        let disk = cluster.disk(newcomer)
+        cluster.kill(newcomer)
+        cluster.run(milliseconds: 500)
+        try cluster.revive(newcomer, disk)
         cluster.run(milliseconds: 1000)
         cluster.broker(leaver).resign()
         cluster.run(milliseconds: 1000)

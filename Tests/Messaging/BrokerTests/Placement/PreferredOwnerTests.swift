@@ -54,6 +54,8 @@ import Testing
     @Test("a drain that is cancelled during the hand-over gets its partition back without delay")
     func cancelDuringHandOver() {
         cluster.broker(owner).resign()
+        // The relays pause first.
+        for _ in 0..<20 where cluster.broker(owner).raftNode(group)?.transferringTo == nil { cluster.settle(times: 1) }
         cluster.settle(times: 1)
         cluster.broker(owner).standAgain()
         cluster.run(milliseconds: 100)

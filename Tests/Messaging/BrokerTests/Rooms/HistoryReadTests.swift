@@ -15,10 +15,11 @@ struct HistoryReadTests {
                 NamespacePolicy(prefix: Array("long:".utf8)), NamespacePolicy(retentionMilliseconds: 500),
             ])
             $0.tailBytesPerPartition = 0
+            // A comparison of the replicas reads the log too.
+            $0.comparisonInterval = .seconds(86_400)
             adjust(&$0)
         }
-        cluster.run(milliseconds: 1000)
-        cluster.run(milliseconds: 2000)
+        cluster.run(milliseconds: 3000)
         return cluster
     }
 
