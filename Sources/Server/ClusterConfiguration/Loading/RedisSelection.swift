@@ -19,7 +19,7 @@ struct RedisSelection {
     /// - Parameter configuration: the settings with all variables applied.
     func check(_ configuration: ClusterConfiguration, _ problems: inout ProblemList) {
         guard configuration.cluster.backplane == .redis else { return }
-        guard fileBackplane == .redis || environment["VENCEJO_CLUSTER_BACKPLANE"] != nil else {
+        guard fileBackplane == .redis || environment[SettingVariables.name("cluster.backplane")] != nil else {
             guard fileNamesBackplane || configuration.describesCluster else { return }
             problems.add(
                 variable: "REDIS_ENABLED",

@@ -392,7 +392,7 @@ extension ClusterConfiguration.Redis {
             problems.add(variable: name, text: setting.isSecret ? nil : text, refusal.reason)
         }
         guard environment["REDIS_ENABLED"] != nil, configuration.redis.enabled,
-            configuration.cluster.backplane == .cluster, environment["VENCEJO_CLUSTER_BACKPLANE"] == nil
+            configuration.cluster.backplane == .cluster, environment[SettingVariables.name("cluster.backplane")] == nil
         else { return }
         configuration.cluster.backplane = .redis
         if environment["REDIS_PUBSUB_ENABLED"] == nil { configuration.redis.pubsubEnabled = false }
