@@ -26,7 +26,7 @@ final class CallChannel {
         guard isAwaitingReply, error.hasPrefix("NOPERM") else { return false }
         isAwaitingReply = false
         let channel = String(decoding: name, as: UTF8.self)
-        context.disconnect("Redis denies SUBSCRIBE \(channel): add the ACL rule &\(context.settings.prefix)*")
+        context.disconnect("SUBSCRIBE \(channel): \(error) (add the ACL rule &\(context.settings.prefix)*)")
         return true
     }
 }
