@@ -79,7 +79,8 @@ extension ClusterConfiguration {
         for section in SectionBinding.all { section.override(&variables, &configuration, &problems) }
         selection.check(configuration, &problems)
         configuration.namesDefaultAccess =
-            members.has("default_access", in: "auth") || environment[SettingVariables.name("auth.default_access")] != nil
+            members.has("default_access", in: "auth")
+            || environment[SettingVariables.name("auth.default_access")] != nil
         if configuration.redisEnabled { configuration.redis.readParameters(&problems) }
         if reader == .node { configuration.openTelemetry.readVariables(environment) }
         // Decode the namespaces after the overrides, because they inherit the log's retention.
