@@ -47,7 +47,7 @@ private struct IdleHost: BackupHost {
             ["id": "1", "group": "0", "incarnation": "0", "file": name, "offset": offset]
         }
         let rows: [(String, [String: String], UInt16)] = [
-            ("cut", [:], 409), ("open", [:], 400), ("inventory", ["id": "1"], 404), ("read", part(file, "0"), 404),
+            ("cut", [:], 503), ("open", [:], 400), ("inventory", ["id": "1"], 404), ("read", part(file, "0"), 404),
             ("read", part(file, "-1"), 400), ("read", part("a/b", "0"), 400), ("report", ["outcome": "success"], 400),
             ("report", ["outcome": "success", "milliseconds": "1", "bytes": "1"], 503),
             ("open", ["id": "1"], 503), ("open", ["id": "2"], 503), ("open", ["id": "3"], 409),

@@ -183,7 +183,8 @@ import Tokens
             """
         let shown = SharedSettings(try load(text)).differences(from: usual).filter { $0.values != nil }
         let names = shown.map(\.setting).joined(separator: " ").filter { $0 != "\"" }
-        #expect(names == "limits.idempotency_window namespace[].class namespace[].retention.time namespace[a]")
+        let ofCatchAll = "namespace[].class namespace[].store_redis_publishes namespace[].retention.time"
+        #expect(names == "limits.idempotency_window \(ofCatchAll) namespace[a]")
         let rotated = SharedSettings(try load("cluster.secret = 'new'; resp.password = 'p'"))
         #expect(rotated.differences(from: usual).map(\.setting) == ["cluster.secret"])
         let new = try load("cluster.secret = 'new'; auth.api_key = 'k'; limits.publishes_per_user = 1")

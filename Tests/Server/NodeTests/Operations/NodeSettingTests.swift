@@ -108,8 +108,9 @@ import Tokens
         let shown = differences.map { "\($0.setting.split(separator: ".").last ?? "")=\($0.values?.file ?? "?")" }
         let expected = """
             max_memory=2MiB max_memory_policy=allkeys-lru ack=owner script_instructions=2000000 \
-            rooms_per_partition=16 producers_per_room=2 idempotency_memory=3MiB priority=low count=6 bytes=7KiB \
-            message_ttl=5s name=a ttl=8s max_ttl=9s ttl_spread=10 patterns=[a*] password=?
+            rooms_per_partition=16 producers_per_room=2 idempotency_memory=3MiB store_redis_publishes=true \
+            priority=low count=6 bytes=7KiB message_ttl=5s name=a ttl=8s max_ttl=9s ttl_spread=10 patterns=[a*] \
+            password=?
             """
         #expect(shown.joined(separator: " ").filter { $0 != "\"" } == expected)
         let agreed = [1, 2].map { (factor: Int) in
