@@ -335,14 +335,16 @@ import Testing
         // What 1 and 2 have acknowledged is on no other disk: 3 heard nothing of it.
         cluster.blackhole(3)
         load.run(milliseconds: 1000)
+        // Its quiet groups have to wake before it steps down in them.
+        cluster.run(milliseconds: 4000)
         cluster.kill(2)
         _ = try cluster.restart(1, hasLostRecords: true)
         cluster.heal()
         for _ in 0..<100 {
             cluster.run(milliseconds: 100)
             for partition in (0..<8).map({ PartitionID($0) }) {
-                #expect(!cluster.broker(1).isServing(partition), "elected without its entries")
-                #expect(!cluster.broker(3).isServing(partition), "elected by one that has forgotten its entries")
+                let serving = [1, 3].filter { cluster.broker($0).isServing(partition) }
+                try #require(serving.isEmpty, "elected without its entries, or by one that has forgotten them")
             }
         }
     }
