@@ -311,6 +311,12 @@ package final class Broker {
         if controlAgent.noteSeen(nodes, joining: joining, levels: levels) { pacer.noteInput() }
     }
 
+    /// Without gossip: the member's handshake has said which feature level it supports.
+    package func onLevelTold(_ level: UInt16, by node: NodeID) {
+        pacer.noteInput()
+        controlAgent.note(level: level, of: node)
+    }
+
     /// The node has reloaded its file. Call it on every shard.
     package func onSettingsReloaded(_ own: SharedSettings, keyedRooms: KeyedRooms) {
         pacer.noteInput()

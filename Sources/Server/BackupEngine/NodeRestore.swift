@@ -60,6 +60,7 @@ package final class NodeRestore {
     private let target: any RestoreDirectory
     private let chain: StagedChain<PosixDisk>
     private let keyPartitions: Int
+    private let changedDefaults: ChangedDefaults?
     /// The last entry of each group, once the log is made.
     private var ends: [GroupID: LogIndex] = [:]
 
@@ -78,6 +79,7 @@ package final class NodeRestore {
         }
         target = try directory()
         keyPartitions = configuration.keys.partitions
+        changedDefaults = ChangedDefaults(in: configuration)
         let partitions = (configuration.cluster.partitions, configuration.keys.partitions)
         chain = StagedChain(in: target.staging, on: PosixDisk(), partitions: partitions, until: until)
     }
@@ -202,6 +204,10 @@ package final class NodeRestore {
     private func isolate(_ cluster: inout RestoredCluster) throws {
         guard cluster.control.records[Takeover.name] == nil else {
             throw RestoreRefusal("a copy would use the Redis that has this backup's rooms: finish the takeover first")
+        }
+        // The copy's level will no longer tell its nodes that the data is from an earlier release.
+        if cluster.control.featureLevel < FeatureLevel.isolatedCopies, let changedDefaults {
+            throw RestoreRefusal(changedDefaults.description)
         }
         guard cluster.isolate() else {
             throw RestoreRefusal("the cluster's records are full: remove a Redis user, and take another backup")

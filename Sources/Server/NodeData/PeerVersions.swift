@@ -6,8 +6,8 @@ import Primitives
 /// level. Older data is upgraded by starting all nodes on this version together.
 package enum PeerVersions {
     private static let advice =
-        "Upgrade to 0.6.0 first, until `vencejo status` shows feature level \(FeatureLevel.oldestServed). Or stop all "
-        + "nodes, and then start them all on \(BuildInfo.version)"
+        "Upgrade to 0.6.0 first, with gossip and without a pin, until `vencejo status` shows feature level "
+        + "\(FeatureLevel.oldestServed). Or stop all nodes, and then start them all on \(BuildInfo.version)"
 
     /// Returns why the peer `name` gets no link, or nil.
     ///

@@ -501,7 +501,7 @@ def test_init_uses_every_option_and_renews_only_certificates():
     assert file["node"][1]["data_dir"] == "/d/n2" and "VENCEJO_NODE=n2\n" in old["n2/commands.env"]
     secrets = {line.split("=", 1)[1] for line in old["n1/secrets.env"].splitlines()}
     assert sorted(map(len, secrets)) == [44] + [64] * 7 and old["n1/secrets.env"] == old["n2/secrets.env"]
-    assert file["namespace"] == [{"prefix": "", "class": "guaranteed"}]
+    assert file["namespace"] == [{"prefix": "", "class": "guaranteed", "store_redis_publishes": False}]
     assert not any("PRIVATE" in old[f"n1/{name}-ca.crt"] or f"n1/{name}-ca.key" in old for name in ("mesh", "server"))
     server = ssl.PEM_cert_to_DER_cert(old["n2/server.crt"])
     not_a_ca, client_auth = bytes.fromhex("551d130101ff04023000"), bytes.fromhex("2b06010505070302")

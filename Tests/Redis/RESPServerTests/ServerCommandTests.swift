@@ -393,8 +393,6 @@ private final class Dialogue {
         try dialogue.play(script)
         #expect(try await server.onLoop { _, edge in edge.metrics.patternsRefused } == 3)
         server.node.adopt(MessageLimits(other: 1), restrictsDefaultUser: false)
-        // The shard adopts the limits on its loop.
-        try await server.onLoop { _, _ in }
         // The loop adopts the limits before it runs this.
         try await server.onLoop { _, _ in }
         try dialogue.play("PUBLISH c xy → …too large… | EVAL return(redis.call(unpack(ARGV))) 0 PUBLISH c xy → …large…")

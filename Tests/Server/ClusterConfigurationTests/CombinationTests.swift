@@ -112,7 +112,8 @@ import Testing
             cluster.secret = <16>; auth.token_secret = <16> =>
             cluster = { secret = <16>, secondary_secret = <15> }; auth.token_secret = <15> => secondary_secret \
             token_secret
-            cluster.mode = 'standalone'; auth.default_access = 'deny'; admin = { host = '::', password = <16> } => required tls
+            cluster.mode = 'standalone'; auth.default_access = 'deny'; admin = { host = '::', password = <16> } \
+            => required tls
             """
         try check(after: Self.exposed, beyondLoopback)
         let namespace = """

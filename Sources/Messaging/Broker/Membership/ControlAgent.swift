@@ -64,6 +64,8 @@ final class ControlAgent {
         seen.update(nodes, joining: joining, levels: levels, members: context.control.members)
     }
 
+    func note(level: UInt16, of node: NodeID) { seen.note(level: level, of: node) }
+
     func noteEmpty(shard: Int) { departure.noteEmpty(shard: shard) }
 
     func ownSettingsChanged() {

@@ -33,6 +33,9 @@ final class NodesSeen {
         return max(level, context.featureLevel)
     }
 
+    /// Without gossip, a member tells its level in the handshake of each link.
+    func note(level: UInt16, of id: NodeID) { levels[id] = level }
+
     /// Takes what gossip sees at the moment. Members that are away keep the level that they last reported.
     /// Returns true if anything has changed.
     func update(

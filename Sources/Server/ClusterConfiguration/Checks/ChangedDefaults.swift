@@ -1,5 +1,5 @@
-/// The defaults that version 0.7.0 changed, as far as a configuration leaves something to them. Where an earlier release
-/// may have run with that configuration, this is the error that makes the operator choose.
+/// The defaults that version 0.7.0 changed, as far as a configuration leaves something to them. Where an earlier
+/// release may have run with that configuration, this is the error that makes the operator choose.
 package struct ChangedDefaults: Error, Equatable, CustomStringConvertible {
     /// The lines of the file that make a choice, and the variables that do the same.
     package struct Choice: Equatable, Sendable {
@@ -36,6 +36,7 @@ package struct ChangedDefaults: Error, Equatable, CustomStringConvertible {
                 lines.append("    # or set \(choice.variables.joined(separator: " "))")
             }
         }
+        lines += ["", "In a rolling upgrade, keep the old behaviour until all nodes run the new version."]
         return lines.joined(separator: "\n")
     }
 }
@@ -55,7 +56,8 @@ extension ClusterConfiguration {
         let keys = open.rolesLeftToDefault.joined(separator: " or ")
         let example = open.isImplied ? "rooms without a namespace" : "\(open.keyPath), which has no \(keys)"
         return ChangedDefaults.Change(
-            explanation: "Every user had access where no roles are listed, as in \(example). Now that takes a grant.",
+            explanation: "Every user had access where no roles are listed, as in \(example). Now that takes a grant: "
+                + "with \"closed\", list roles there, or name the rooms in your tokens.",
             keep: ChangedDefaults.Choice(auth: "default_access", "allow"),
             adopt: ChangedDefaults.Choice(auth: "default_access", "closed")
         )

@@ -378,9 +378,9 @@ extension ClusterConfiguration.Redis {
         ("REDIS_RETRY_ON_TIMEOUT", "retry_on_timeout"), ("REDIS_RETRY_ATTEMPTS", "retry_attempts"),
     ]
 
-    /// Applies these variables. `REDIS_ENABLED=true` selects Redis as the backplane, where `RedisSelection` allows that.
-    /// Other variables then have the same defaults as in those servers: Pub/Sub is off unless `REDIS_PUBSUB_ENABLED`
-    /// turns it on.
+    /// Applies these variables. `REDIS_ENABLED=true` selects Redis as the backplane, where `RedisSelection` allows
+    /// that. Other variables then have the same defaults as in those servers: Pub/Sub is off unless
+    /// `REDIS_PUBSUB_ENABLED` turns it on.
     static func apply(
         _ environment: [String: String],
         to configuration: inout ClusterConfiguration,

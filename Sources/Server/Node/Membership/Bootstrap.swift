@@ -26,6 +26,7 @@ final class Bootstrap: @unchecked Sendable {
     private var own: Introduction
     /// This node's name.
     private let name: String
+    private let gossips: Bool
     /// See `PeerVersions.refusal`. A cluster that the previous release has taken to its level has no older members.
     private let trustsMembers: Bool
     /// Why this node cannot found a cluster with one of the others in its file.
@@ -51,6 +52,7 @@ final class Bootstrap: @unchecked Sendable {
         members = storage.members
         own = search.introduction
         self.name = name
+        self.gossips = gossips
         trustsMembers = !gossips && storage.members?.featureLevel == FeatureLevel.oldestServed
     }
 
@@ -96,6 +98,7 @@ final class Bootstrap: @unchecked Sendable {
         case .up(let node, let name):
             linked.append((node, name))
             search.meet(name, node, introductions[node] ?? Introduction(standing: .unknown))
+            passOnLevel(of: node)
         case .down(let node, _, _):
             linked.removeAll { $0.0 == node }
             kept.removeAll { $0.node == node }
@@ -138,9 +141,18 @@ final class Bootstrap: @unchecked Sendable {
     /// From now on, the brokers get the mesh's events, starting with the links that are up.
     func open(_ router: MeshRouter) {
         self.router = router
-        for (node, name) in linked { router.receive(.up(node, name: name)) }
+        for (node, name) in linked {
+            passOnLevel(of: node)
+            router.receive(.up(node, name: name))
+        }
         for (node, message) in kept { router.receive(message, from: node) }
         kept = []
+    }
+
+    /// Without gossip, the level of the cluster can only rise through what the members' handshakes say.
+    private func passOnLevel(of node: NodeID) {
+        guard !gossips else { return }
+        router?.receive(level: introductions[node]?.toldLevel ?? FeatureLevel.oldestServed, of: node)
     }
 }
 

@@ -59,6 +59,10 @@ final class MeshRouter: Sendable {
         }
     }
 
+    func receive(level: UInt16, of node: NodeID) {
+        first.deliver(.call { $0.broker.onLevelTold(level, by: node) }, to: 0)
+    }
+
     func receive(_ message: PeerMessage, from node: NodeID) {
         switch message {
         case .quotaUsage(let usage): quotas.receive(usage, from: node)

@@ -178,7 +178,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("old data rises to level 6 and is served without gossip, and without one of its nodes", .thorough)
+        @Test("without gossip, old data rises to level 6 with a majority, and further with all nodes", .thorough)
         func withoutGossip() async throws {
             let release = Self.releases[1]
             try await ProcessCluster.run(Self.options) { cluster in
@@ -189,6 +189,9 @@ extension RealProcesses {
                 let client = try await cluster.client(0)
                 try await Self.checkRooms(client, release)
                 await client.close()
+                try cluster.start(2, environment: ["VENCEJO_GOSSIP_ENABLED": "false"])
+                try await cluster.awaitReady()
+                try await cluster.awaitNewestLevel()
             }
         }
 

@@ -42,6 +42,21 @@ extension RealProcesses {
             }
         }
 
+        @Test("a copy of an earlier release's backup needs the choice too")
+        func earlierBackup() async throws {
+            var options = ProcessCluster.Options()
+            options.nodes = 1
+            options.partitions = 2
+            options.sections = Self.tokens
+            try await ProcessCluster.run(options) { cluster in
+                let backups = Checkout.root + "/Tests/Server/ClusterTests/Releases/0.6.0-backups"
+                let restore = ["restore", "--node", "n1", "--as-copy", backups + "/test-20270109T141136Z.backup"]
+                try await cluster.fail(restore, saying: Self.line)
+                let chosen = try await cluster.command(restore, ["VENCEJO_AUTH_DEFAULT_ACCESS": "closed"])
+                #expect(chosen.exit == .code(0), "\(chosen.text)")
+            }
+        }
+
         @Test("a node that this release started first restarts without a choice, even below the newest level")
         func ownData() async throws {
             var options = ProcessCluster.Options()
