@@ -13,6 +13,8 @@ package struct HistoryResult: Sendable {
     package var stream: StreamStatus?
     /// The requested position is from a former epoch, and has the same offset in this one.
     package var continuesFormerEpoch = false
+    /// While the room is unused, Redis clients' messages may pass without being stored. Its epoch then changes.
+    package var mayBePlainChannel = false
     /// The number of erasures in the room's partition. The messages reflect at least these.
     package var erasures: UInt64 = 0
 

@@ -75,16 +75,19 @@ final class HistoryQueries {
         }
         var publications = reply.publications
         var continuesFormerEpoch = false
+        let mayBePlainChannel = router.mayBePlainChannel(room)
         switch step {
         case .forwards(var request):
             guard request.epoch != 0, request.epoch != reply.head.epoch else { break }
             let (epoch, seen) = (request.epoch, request.from - 1)
-            if seen == 0 || reply.continuedEpochs.contains(where: { $0.epoch == epoch && seen <= $0.offset }) {
+            // One epoch's start is as good as another's, unless messages may have passed without being stored.
+            let isAtStart = seen == 0 && !mayBePlainChannel
+            if isAtStart || reply.continuedEpochs.contains(where: { $0.epoch == epoch && seen <= $0.offset }) {
                 request.epoch = reply.head.epoch
                 return send(request, for: token, step: .continuing(epoch: request.epoch))
             }
             // An empty page would say that there is nothing to read, and that nothing was lost.
-            let isLost = reply.continuedEpochs.contains { $0.epoch == epoch }
+            let isLost = mayBePlainChannel || reply.continuedEpochs.contains { $0.epoch == epoch }
             if isLost || reply.head.first < reply.head.next {
                 return context.emit(.history(token, room, .failure(.badPosition)))
             }
@@ -112,6 +115,7 @@ final class HistoryQueries {
         history.first = reply.head.first
         history.stream = reply.stream
         history.continuesFormerEpoch = continuesFormerEpoch
+        history.mayBePlainChannel = mayBePlainChannel
         context.emit(.history(token, room, .success(history)))
     }
 

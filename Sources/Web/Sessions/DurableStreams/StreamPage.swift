@@ -107,7 +107,9 @@ final class StreamPage {
         self.ends = ends
         self.isPerishable = isPerishable
         publications = history.publications.prefix { [last] in $0.offset <= last }
-        let next = Position(epoch: history.epoch, offset: last)
+        // Only the epoch can tell the reader of an unused room that she has missed a plain channel's messages.
+        let needsEpoch = tail > 0 || history.mayBePlainChannel && history.stream == nil
+        let next = needsEpoch ? Position(epoch: history.epoch, offset: last) : StreamOffset.start
         range = StreamRange(
             start: start,
             next: next,
@@ -125,7 +127,8 @@ final class StreamPage {
         case .beginning: return removed
         case .now: return tail
         case .after(let epoch, let offset):
-            guard offset == 0 || epoch == history.epoch || history.continuesFormerEpoch else {
+            let isAtStart = offset == 0 && (epoch == 0 || !history.mayBePlainChannel)
+            guard isAtStart || epoch == history.epoch || history.continuesFormerEpoch else {
                 throw StreamFailure(RequestError.badPosition)
             }
             guard offset <= tail else { throw StreamFailure(.badRequest, "the offset is past the end of the stream") }

@@ -8,10 +8,10 @@ enum StreamOffset: Hashable {
     case now
     case after(epoch: UInt64, offset: UInt64)
 
-    /// The position before the first message has no epoch, because that of an unused room can still change.
-    init(_ position: Position) {
-        self = .after(epoch: position.offset == 0 ? 0 : position.epoch, offset: position.offset)
-    }
+    /// The position before the first message, in any epoch. That of an unused room can still change.
+    static let start = Position(epoch: 0, offset: 0)
+
+    init(_ position: Position) { self = .after(epoch: position.epoch, offset: position.offset) }
 
     init?(_ text: ArraySlice<UInt8>) {
         if text.elementsEqual("-1".utf8) {
@@ -27,7 +27,7 @@ enum StreamOffset: Hashable {
 
     static func text(_ position: Position) -> String {
         var text: [UInt8] = []
-        PositionText.append(position.offset == 0 ? Position(epoch: 0, offset: 0) : position, to: &text)
+        PositionText.append(position, to: &text)
         return String(decoding: text, as: UTF8.self)
     }
 }

@@ -180,7 +180,8 @@ final class StreamWriter {
     }
 
     private func respond(_ receipt: StreamReceipt) {
-        var headers = [StreamProtocol.nextOffset(receipt.tail)] + (receipt.isClosed ? [StreamProtocol.closed] : [])
+        let tail = receipt.tail.offset == 0 ? StreamOffset.start : receipt.tail
+        var headers = [StreamProtocol.nextOffset(tail)] + (receipt.isClosed ? [StreamProtocol.closed] : [])
         let number = String(receipt.producerNumber)
         switch receipt.verdict {
         case .applied, .unchanged:

@@ -39,10 +39,16 @@ import Testing
         }
     }
 
-    @Test("a primary pairs with an older standby, and stays at its level")
+    @Test("a new primary that pins the level pairs with an older standby")
     func olderStandby() throws {
         let level = old
-        let pair = try RegionPair { isEast, settings in if !isEast { settings.featureLevel = level } }
+        let pair = try RegionPair { isEast, settings in
+            if isEast {
+                (settings.highestFeatureLevel, settings.agreedFeatureLevel) = (level, level)
+            } else {
+                settings.featureLevel = level
+            }
+        }
         try pair.east.publishNow("a")
         pair.run(1000)
         #expect(levels(pair) == [level, level] && pair.west.texts() == ["a"])

@@ -171,6 +171,9 @@ struct PlainChannelTests {
         _ = try scene.subscribe(to: "present", from: nil)
         scene.failOver()
         for room in ["away", "chat:1", "present"] { try scene.publish("hello", to: room) }
+        let read = scene.browser.history("away", since: away, limit: 10)
+        scene.run()
+        #expect(scene.browser.histories[read]?.map(\.offset) == .failure(.badPosition))
         #expect(try !scene.subscribe(to: "away", from: away).recovered)
         #expect(try scene.subscribe(to: "chat:1", from: asked).recovered)
         #expect(scene.browser.received["present"]?.map(\.offset) == [1])

@@ -184,6 +184,20 @@ import Testing
         client.gets("'key':'a','offset':3")
     }
 
+    @Test("the start of an unused stream has an epoch only where Redis's messages may pass it by")
+    func streamOfPlainChannel() throws {
+        var history = HistoryResult(epoch: 2, offset: 0, publications: [])
+        func next(after epoch: UInt64) -> Position? {
+            (try? StreamPage(history, from: .after(epoch: epoch, offset: 0), isStrict: false, at: 0))?.range.next
+        }
+        #expect(next(after: 1) == StreamOffset.start)
+        history.mayBePlainChannel = true
+        #expect([next(after: 0), next(after: 2)].allSatisfy { $0 == Position(epoch: 2, offset: 0) })
+        #expect(next(after: 1) == nil)
+        history.stream = StreamStatus()
+        #expect(next(after: 2) == StreamOffset.start)
+    }
+
     @Test("a stream continues from its last removed message up to its end, and a strict one must exist")
     func streamStarts() {
         var history = HistoryResult(epoch: 1, offset: 0, publications: [])
