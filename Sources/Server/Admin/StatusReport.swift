@@ -162,7 +162,7 @@ package struct StatusReport: AdminReport, Sendable {
             /// Its busiest rooms, with the estimated number of publishes per second.
             package var rooms: [Name]
             /// Its busiest keys, with the estimated number of commands per second.
-            package var keys: [Name]?
+            package var keys: [Name]
 
             package init(
                 id: Int,

@@ -148,7 +148,7 @@ package struct BackupNodes: Sendable {
         }
     }
 
-    /// Tells the cluster how a backup went. Returns false if a node that supports this could not record it.
+    /// Tells the cluster how a backup went. Returns false if the first node that answers could not record it.
     @discardableResult
     func report(_ outcome: BackupHistory.Outcome, seconds: Double = 0, bytes: Int = 0, reason: String = "") async
         -> Bool
@@ -157,8 +157,7 @@ package struct BackupNodes: Sendable {
         let brief = String(decoding: reason.utf8.prefix(BackupHistory.Run.reasonMax), as: UTF8.self)
         if !brief.isEmpty { target += "&reason=" + AdminClient.escaped(brief) }
         for endpoint in cluster.endpoints {
-            // Older versions answer 400.
-            guard let status = try? await request(target, to: endpoint.name).status, status != 400 else { continue }
+            guard let status = try? await request(target, to: endpoint.name).status else { continue }
             return status == 200
         }
         return true

@@ -208,7 +208,8 @@ def test_health_asks_the_named_node_without_a_password():
 
 def test_hot_ranks_the_partitions_of_all_nodes():
     def load(id, operations, **fields):
-        return dict(id=id, isKeys=False, operations=operations, bytes=2048, share=0.126, hot=False, rooms=[]) | fields
+        row = dict(id=id, isKeys=False, operations=operations, bytes=2048, share=0.126, hot=False, rooms=[], keys=[])
+        return row | fields
 
     keys = load(2, 30, isKeys=True, hot=True, keys=[dict(name="k", rate=9)])
     first = Node("n1", load=dict(partitions=[load(0, 10), load(1, 20)], imbalance=0.5))
@@ -420,9 +421,9 @@ def test_an_erasure_is_complete_only_if_everything_was_checked():
 
 
 def test_a_backup_asks_the_next_node_unless_it_was_refused_and_records_its_failure():
-    first = Node("n1", {"/backup/cut": [(503, "busy"), (409, "no")], "/backup/report": (400, "old")}, clusterID="c")
-    cluster = Cluster(first, Node("n2", {"/backup/cut": (503, "x" * 500), "/backup/report": {}}, clusterID="c"))
-    sent = "…n2 POST /backup/report?outcome=failure&…%20" + "x" * (400 - len("n1: busy; n2: "))
+    first = Node("n1", {"/backup/cut": [(503, "busy"), (409, "no")], "/backup/report": {}}, clusterID="c")
+    cluster = Cluster(first, Node("n2", {"/backup/cut": (503, "x" * 500)}, clusterID="c"))
+    sent = "…n1 POST /backup/report?outcome=failure&…%20" + "x" * (400 - len("n1: busy; n2: "))
     cluster.run("backup --to a.backup", 1, "…no backup: n1: busy; n2: x…", sent)
     cluster.run("backup --to a.backup", 1, "…no backup: n1: no")
     Cluster(Node("n1")).run("backup --to a.backup", 1, "…no node knows its cluster's id…", "")

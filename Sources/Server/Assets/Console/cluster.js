@@ -128,8 +128,6 @@ export class Member {
       .flatMap(([webhook, backlog]) => (backlog > 0 && !grew("events_total", webhook) ? webhook : []))
       .filter((webhook) => this.failingWebhooks.includes(webhook) || grew("failures_total", webhook));
     const { figures, latencies } = measure(scrape, before, status.ready);
-    // The status also counts internal sessions, but older versions have nothing better.
-    if (Number.isNaN(figures.clients)) figures.clients = status.sessions;
     if (status.mode === "redis") figures.publishes = rate(status.publishesAccepted, this.status?.publishesAccepted);
     Object.assign(this, { error: "", hasRates: Boolean(this.status), status, scrape, figures, latencies });
   }

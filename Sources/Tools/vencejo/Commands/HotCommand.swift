@@ -43,7 +43,7 @@ struct HotCommand: AsyncParsableCommand {
             table.append([
                 load.isKeys ? "\(load.id) (keys)" : "\(load.id)", node, load.hot ? "HOT" : "", "\(load.operations)",
                 SizeText.short(Int(clamping: load.bytes)), "\(Int((load.share * 100).rounded())) %",
-                (load.rooms + (load.keys ?? [])).map { "\($0.name) \($0.rate)/s" }.joined(separator: ", "),
+                (load.rooms + load.keys).map { "\($0.name) \($0.rate)/s" }.joined(separator: ", "),
             ])
         }
         for line in TextTable.format(table, right: [3, 4, 5]) { Output.line(line) }

@@ -240,7 +240,7 @@ extension RealProcesses {
                     for _ in 0..<500 { try await socket.call("GET", "busy") }
                     for index in cluster.nodes.indices {
                         let loads = try await cluster.status(index).load?.partitions ?? []
-                        if loads.contains(where: { $0.isKeys && $0.keys?.first?.name == "busy" }) { return true }
+                        if loads.contains(where: { $0.isKeys && $0.keys.first?.name == "busy" }) { return true }
                     }
                     return false
                 }

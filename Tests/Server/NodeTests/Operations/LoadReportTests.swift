@@ -74,7 +74,7 @@ import Testing
         let load = LoadReport.load(shards, configuration)
         let rows: [String] = load.partitions.map { row in
             let rooms: String = row.rooms.map(\.name).joined()
-            let keys: String = (row.keys ?? []).map(\.name).joined()
+            let keys: String = row.keys.map(\.name).joined()
             return "\(row.id) \(row.isKeys ? "keys" : "rooms") \(row.share) \(row.hot) [\(rooms)] [\(keys)]"
         }
         #expect(rows == ["8 keys 0.75 true [] [key]", "7 rooms 0.25 false [a\u{fffd}b] []"])
