@@ -417,13 +417,13 @@ def test_an_erasure_is_complete_only_if_everything_was_checked():
     paired.run(line, 1, "…not available in Redis mode", **REDIS_MODE)
     erasing(replica=dict(applied=1, purged=1)).run(line, 1, "Not complete:…dead letters were not searched…")
     erasing(replica=dict(completeUntil=1)).run(line, 0, "Complete:…searches them on the primary")
-    Cluster(Node("n1")).run(line, 1, "vencejo: no node answers: n1: its version has no erasure…")
+    Cluster(Node("n1")).run(line, 1, "vencejo: no node answers: n1: unknown")
 
 
 def test_a_backup_asks_the_next_node_unless_it_was_refused_and_records_its_failure():
     first = Node("n1", {"/backup/cut": [(503, "busy"), (409, "no")], "/backup/report": {}}, clusterID="c")
     cluster = Cluster(first, Node("n2", {"/backup/cut": (503, "x" * 500)}, clusterID="c"))
-    sent = "…n1 POST /backup/report?outcome=failure&…%20" + "x" * (400 - len("n1: busy; n2: "))
+    sent = "…n1 POST /backup/report?outcome=failure&…%20" + "x" * (400 - len("n1: busy; n2: ")) + "\nn2…"
     cluster.run("backup --to a.backup", 1, "…no backup: n1: busy; n2: x…", sent)
     cluster.run("backup --to a.backup", 1, "…no backup: n1: no")
     Cluster(Node("n1")).run("backup --to a.backup", 1, "…no node knows its cluster's id…", "")

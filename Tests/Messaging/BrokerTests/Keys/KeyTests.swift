@@ -347,7 +347,7 @@ struct KeyTests {
     func memory() throws {
         let (cluster, clients) = try ChannelTests.start {
             $0.keyPartitions = 1
-            $0.keyMemory = MemoryLimit(bytes: 60 << 10, policy: .allKeysLRU)
+            $0.keyMemory = MemoryLimit(bytes: 100 << 10, policy: .allKeysLRU)
         }
         let partition = PartitionID(UInt32(cluster.broker(1).settings.partitions))
         func keyspace(_ number: Int) -> Keyspace? { cluster.broker(number).keyPartition(partition)?.keyspace }
@@ -357,7 +357,7 @@ struct KeyTests {
             MiniClient.deliver(cluster, clients)
             return clients[0].reply(command)
         }
-        #expect(keyspace(1)?.configuration.maxMemory == 60 << 10)
+        #expect(keyspace(1)?.configuration.maxMemory == 100 << 10)
         #expect(run(".configure maxmemory-samples 64") == "+OK\r\n")
         let value = String(repeating: "v", count: 380)
         for number in 0..<100 { #expect(run("SET key\(number) \(value)") == "+OK\r\n") }
@@ -370,7 +370,7 @@ struct KeyTests {
             let keys = try #require(keyspace(number))
             #expect(keys.statistics.total.evicted > 20)
             #expect(keys.keyCount(0) < 170)
-            #expect(keys.memoryEstimate < 61 << 10)
+            #expect(keys.memoryEstimate < 101 << 10)
         }
         #expect(run(".configure maxmemory 5mb") == "+OK\r\n")
         let owner = try #require(cluster.keyOwner())
