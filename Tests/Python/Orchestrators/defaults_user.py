@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import ssl
 import time
 from contextlib import closing, contextmanager
 from functools import partial
@@ -36,6 +37,11 @@ class User:
         self.token = jwt.encode(claims, cluster.secret("AUTH_TOKEN_SECRET"))
         self.headers = {"Authorization": "Bearer " + self.token, "Content-Type": "application/json"}
         self.host, self.tls = cluster.hosts[1], cluster.tls
+        self.threaded_tls = None
+        if self.tls:
+            # The threaded WebSocket client can hang in its handshake when it gets the session tickets of TLS 1.3.
+            self.threaded_tls = ssl.create_default_context(cafile=cluster.authority)
+            self.threaded_tls.maximum_version = ssl.TLSVersion.TLSv1_2
         self.address = f"{'wss' if self.tls else 'ws'}://{self.host}:8000"
 
     def attempts(self, room):
@@ -108,7 +114,7 @@ class User:
         return outcomes
 
     def plain(self, message):
-        with connect(self.address + "/ws", additional_headers=self.headers, ssl=self.tls) as link:
+        with connect(self.address + "/ws", additional_headers=self.headers, ssl=self.threaded_tls) as link:
             link.send(json.dumps({"id": 1, **message}))
             return by_code(reply(frames(link), 1).get("code"))
 
@@ -120,7 +126,7 @@ class User:
 
     @contextmanager
     def websocket(self):
-        with connect(self.address + "/connection/websocket", ssl=self.tls) as link:
+        with connect(self.address + "/connection/websocket", ssl=self.threaded_tls) as link:
             link.send(json.dumps(self.greeting))
             yield caller(frames(link), lambda _, command: link.send(command))
 
