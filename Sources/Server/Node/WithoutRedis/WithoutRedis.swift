@@ -38,6 +38,9 @@ extension NodeService {
         return nil
     }
 
+    /// There are none to copy, because the node exits if a takeover is in progress.
+    static func followRedisRevocations(_ node: NodeRuntime, _ report: NodeReport) -> Task<Void, any Error> { Task {} }
+
     /// A node without the adapter exits if the rooms are still in Redis, so there is never anything to finish.
     static func takeoverRoute(_ node: NodeRuntime, _ report: NodeReport) -> @Sendable (Bool) async -> TakeoverReport {
         { _ in TakeoverReport(state: await node.takeover.record() == nil ? .done : .redis) }
