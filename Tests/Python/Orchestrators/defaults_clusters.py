@@ -1,4 +1,4 @@
-"""Runs the files of `vencejo init`, the Helm chart and Compose in the sandbox, without changing a setting."""
+"""Runs the files of `vencejo init`, the Helm chart and Compose in the sandbox, as they are."""
 
 import base64
 import re
@@ -12,6 +12,9 @@ import yaml
 from sandbox import Container, records, request, shell, until, volume
 
 from harness.checkout import DEPLOY
+
+# The only setting that is added. The log's cache may take a quarter of the machine's memory, and would hide a leak.
+SMALL_CACHE = {"VENCEJO_LOG_CACHE_SIZE": "16MiB"}
 
 
 class Cluster:
@@ -62,7 +65,8 @@ def start_image(container, name, environment, command=None, mounts=None):
     last = dict(re.findall(r"^([A-Z]+) (.*)", text, re.MULTILINE))
     command = command or yaml.safe_load(last["ENTRYPOINT"]) + yaml.safe_load(last["CMD"])
     own = {"/etc/vencejo": volume(f"{name}-etc", {"cluster.toml": b""}), last["VOLUME"]: volume(f"{name}-image")}
-    container.start(command, assignments(last["ENV"]) | environment, own | (mounts or {}), last["WORKDIR"])
+    variables = assignments(last["ENV"]) | environment | SMALL_CACHE
+    container.start(command, variables, own | (mounts or {}), last["WORKDIR"])
 
 
 def init():
@@ -75,7 +79,7 @@ def init():
         files = {path.name: path.read_bytes() for path in Path("vencejo-cluster", name).iterdir()}
         command = ["vencejo", *unit["ExecStart"].replace("%i", name).split()[1:]]
         mounts = {"/etc/vencejo": volume(f"init-{name}-etc", files), home: volume(f"init-{name}")}
-        node.start(command, assignments(files["secrets.env"].decode()), mounts, home)
+        node.start(command, assignments(files["secrets.env"].decode()) | SMALL_CACHE, mounts, home)
     return Cluster(nodes, str(Path("vencejo-cluster/ca/server-ca.crt").resolve()))
 
 

@@ -21,6 +21,8 @@ from sandbox import main, step, until
 HERE = Path(__file__).resolve().parent
 RESULTS = "celery-task-meta-"
 WORKERS, BATCH = 32, 25
+# How often memory is measured in each half of the tasks.
+SAMPLES = 10
 # What a node's resident memory may grow by: for each task, a fraction of a room's size, and some noise.
 BYTES_PER_TASK, NOISE = 100, 8 << 20
 
@@ -95,13 +97,17 @@ async def finish_tasks(cluster, count, result):
 
 
 def leftovers(cluster, tasks, result):
-    """The first half of the tasks fills the nodes' buffers and caches, so the second must need no more memory."""
+    """The first half of the tasks fills the nodes' buffers and caches, so the second must need no more memory.
+
+    Memory rises and falls, so this compares the peaks of the halves.
+    """
     sizes = []
-    for _ in range(2):
-        asyncio.run(finish_tasks(cluster, tasks // 2, result))
-        sizes.append(cluster.metric("process_resident_memory_bytes"))
-    growth, rooms = max(after - before for before, after in zip(*sizes)), max(cluster.metric("rooms"))
-    step(f"{rooms:.0f} rooms and {max(sizes[1]) / 2**20:.0f} MiB, {growth / 2**20:.1f} of them for the second half")
+    for _ in range(2 * SAMPLES):
+        asyncio.run(finish_tasks(cluster, tasks // (2 * SAMPLES), result))
+        sizes.append(max(cluster.metric("process_resident_memory_bytes")))
+        step(f"{len(sizes)} of {2 * SAMPLES}: {sizes[-1] / 2**20:.0f} MiB")
+    growth, rooms = max(sizes[SAMPLES:]) - max(sizes[:SAMPLES]), max(cluster.metric("rooms"))
+    step(f"{rooms:.0f} rooms, and {growth / 2**20:.1f} MiB more for the second half")
     if rooms:
         yield f"the backend has left {rooms:.0f} rooms"
     if growth > tasks // 2 * BYTES_PER_TASK + NOISE:

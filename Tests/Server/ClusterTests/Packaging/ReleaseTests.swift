@@ -191,7 +191,8 @@ extension RealProcesses {
                 await client.close()
                 try cluster.start(2, environment: ["VENCEJO_GOSSIP_ENABLED": "false"])
                 try await cluster.awaitReady()
-                try await cluster.awaitNewestLevel()
+                let newest = Int(FeatureLevel.newest)
+                #expect(try await eventually(within: 30) { try await cluster.status(0).featureLevel == newest })
             }
         }
 
