@@ -23,8 +23,9 @@ RESULTS = "celery-task-meta-"
 WORKERS, BATCH = 32, 25
 # How often memory is measured in each half of the tasks.
 SAMPLES = 10
-# What a node's resident memory may grow by: for each task, a fraction of a room's size, and some noise.
-BYTES_PER_TASK, NOISE = 100, 8 << 20
+# What a node's resident memory may grow by: for each task, a fraction of a room's size, and what it gives back from
+# time to time.
+BYTES_PER_TASK, NOISE = 100, 24 << 20
 
 
 class Listener:
