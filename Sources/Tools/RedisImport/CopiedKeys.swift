@@ -3,8 +3,8 @@ import Primitives
 
 /// Digests of the keys that `vencejo export --follow` has written to its *target*, a Redis server.
 ///
-/// The export detects other clients' writes by the target's command statistics (`GuardedWrites`), which a restart of
-/// the target resets. After a restart, the export compares the target's keys with these digests instead.
+/// The export detects other clients' writes by the target's command statistics (`GuardedWrites`), which do not
+/// survive a restart or a failover of the target. The export then compares the target's keys with these digests.
 package struct CopiedKeys {
     /// The digests of a key and its value: either as the export writes it, or as it was found on the target.
     package struct KeyDigest {

@@ -12,15 +12,27 @@ package struct GuardedWrites {
     /// A state of the target in which the caller allows the script to write. Whichever state the caller passes, the
     /// script also accepts `unchanged`, in which the target has neither restarted nor taken a write since the script
     /// stored its record.
-    package enum ExpectedState: String, Sendable {
+    package enum ExpectedState: Equatable, Sendable {
         case unchanged
+        /// The same state, but the script stores its record even if the batch is empty.
+        case renumbered
         /// A server that has no record.
         case unused
-        /// A server that has restarted with keys, and taken no write since. The caller has checked that the server
-        /// holds only keys and values that the export wrote.
-        case restarted
+        /// A server that has restarted with keys or taken over from another, and has taken no write since it gave this
+        /// answer to `markCommand`. The caller has then checked that it holds only what the export wrote.
+        case checked(mark: String)
         /// A server that has lost all its keys, and taken no write since.
         case emptied
+
+        fileprivate var word: String {
+            switch self {
+            case .unchanged: "unchanged"
+            case .renumbered: "renumbered"
+            case .unused: "unused"
+            case .checked(let mark): mark
+            case .emptied: "emptied"
+            }
+        }
     }
 
     /// The key of the record, in database 0. Its value holds the target's `run_id`, the sum of writing calls, and the
@@ -28,6 +40,9 @@ package struct GuardedWrites {
     package static let record = "vencejo:export"
     /// The prefix of the error that the script returns if somebody else has written to the target.
     package static let conflict = "WRITTEN"
+    /// The prefix of the error that the script returns if another process stored the record, and the caller has not
+    /// checked the keys since.
+    package static let otherRun = "OTHERRUN"
 
     /// The digests of this batch's writes. `CopiedKeys` collects them, to check the target's keys after a restart.
     package private(set) var changes: [CopiedKeys.KeyDigest] = []
@@ -86,7 +101,13 @@ package struct GuardedWrites {
     ///   - number: the batch's number. The script stores it in the record, unless there is nothing to write and
     ///     `expected` is `unchanged`.
     package func command(_ script: [UInt8], _ expected: ExpectedState, number: Int) -> [[UInt8]] {
-        [Array("EVAL".utf8), script] + ["0", expected.rawValue, String(number)].map { Array($0.utf8) } + arguments
+        [Array("EVAL".utf8), script] + ["0", expected.word, String(number)].map { Array($0.utf8) } + arguments
+    }
+
+    /// Returns the `EVAL` command that only asks for the target's *mark*: its `run_id` and its sum of writing calls. A
+    /// promoted replica's sum includes the commands that it has replicated.
+    package static func markCommand(_ script: [UInt8]) -> [[UInt8]] {
+        [Array("EVAL".utf8), script] + ["0", "mark"].map { Array($0.utf8) }
     }
 
     /// Returns the `run_id` that Redis had when the record was stored, and the `number` that was passed to `command`.
@@ -96,7 +117,7 @@ package struct GuardedWrites {
         return (String(words[0]), number)
     }
 
-    /// Returns the source of the Lua script.
+    /// Returns the source of the Lua script. If a command fails, the script's error ends in its name, in parentheses.
     ///
     /// - Parameter commands: the names of the target's commands that write. The `FUNCTION` commands are left out of the
     ///   sum. A script cannot call them, so the export sends them directly, and would take its own calls for a conflict
@@ -115,21 +136,28 @@ package struct GuardedWrites {
                 return sum
             end
             local run = redis.call('INFO', 'server'):match('run_id:(%w+)')
-            local record, count = redis.call('GET', '\(record)'), writes()
+            local count = writes()
+            local mark = string.format('%s %d', run, count)
+            if ARGV[1] == 'mark' then return mark end
+            local record = redis.call('GET', '\(record)')
             local function isAccepted(start)
                 if start == 'unused' then return not record end
-                if start == 'unchanged' or count > 0 then return false end
-                if start == 'emptied' then return not redis.call('INFO', 'keyspace'):find('db%d') end
-                return record and record:sub(1, #run) ~= run
+                if start == 'emptied' then return count == 0 and not redis.call('INFO', 'keyspace'):find('db%d') end
+                return start == mark
             end
-            local isUnchanged = record and record:match('^%S+ %d+') == string.format('%s %d', run, count)
+            local isUnchanged = record and record:match('^%S+ %d+') == mark
             if not isUnchanged and not isAccepted(ARGV[1]) then
+                if record and record:sub(1, #run) ~= run and ARGV[1]:sub(1, #run) ~= run then
+                    return redis.error_reply('\(otherRun) stored the record')
+                end
                 return redis.error_reply('\(conflict) by somebody else')
             end
             local at, failure = 3, nil
             while at <= #ARGV and not failure do
                 local reply = redis.pcall(unpack(ARGV, at + 1, at + ARGV[at]))
-                if type(reply) == 'table' and reply.err then failure = reply end
+                if type(reply) == 'table' and reply.err then
+                    failure = {err = reply.err .. ' (' .. ARGV[at + 1] .. ')'}
+                end
                 at = at + ARGV[at] + 1
             end
             redis.call('SELECT', 0)

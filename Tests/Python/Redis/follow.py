@@ -37,9 +37,9 @@ def connect(starter, port, db=0):
     return client.execute_command
 
 
-def start_target(starter):
-    server = starter.spawn(SERVER, "--bind", starter.host, "--port", str(TARGET_PORT), "--protected-mode", "no")
-    until(lambda: connect(starter, TARGET_PORT)("PING"), ignoring=[redis.RedisError])
+def start_target(starter, *options, port=TARGET_PORT):
+    server = starter.spawn(SERVER, "--bind", starter.host, "--port", str(port), "--protected-mode", "no", *options)
+    until(lambda: connect(starter, port)("PING"), ignoring=[redis.RedisError])
     return server
 
 
@@ -291,6 +291,59 @@ def unwatched_restart(starter):
     assert connect(starter, TARGET_PORT)("GET", "theirs") == b"1"
 
 
+def replicated_target(starter):
+    """Returns a running export, the target's process, and a connection to a replica that has all its keys."""
+    starter.serve()
+    server = start_target(starter, "--repl-diskless-sync-delay", "0")
+    start_target(starter, "--replicaof", starter.host, str(TARGET_PORT), "--dbfilename", "b.rdb", port=TARGET_PORT + 1)
+    replica = connect(starter, TARGET_PORT + 1)
+    until(lambda: b"master_link_status:up" in replica("INFO", "replication"))
+    connect(starter, 6379)("MSET", "a", "ours", "b", "ours")
+    export = Export(starter)
+    export.await_equal()
+    until(lambda: replica("GET", RECORD) == connect(starter, TARGET_PORT)("GET", RECORD))
+    return export, server, replica
+
+
+def target_failover(starter):
+    """The address leads to the replica before it is promoted, and the replica lacks the last write."""
+    export, server, replica = replicated_target(starter)
+    node = connect(starter, 6379)
+    replica("REPLICAOF", starter.host, TARGET_PORT + 2)
+    node("SET", "a", "not replicated")
+    until(lambda: connect(starter, TARGET_PORT)("GET", "a") == b"not replicated")
+    halt(server)
+    replica("CONFIG", "SET", "port", TARGET_PORT)
+    node("SET", "c", "during the failover")
+    time.sleep(1)
+    replica("REPLICAOF", "NO", "ONE")
+    export.await_equal()
+    export.finish()
+    compare(starter)
+
+
+def write_during_failover(starter):
+    export, server, replica = replicated_target(starter)
+    halt(server)
+    replica("REPLICAOF", "NO", "ONE")
+    replica("SET", "a", "theirs")
+    replica("CONFIG", "SET", "port", TARGET_PORT)
+    for error in export.result()["error"], Export(starter).result()["error"]:
+        assert "failed over" in error and "DEL vencejo:export" in error, error
+    assert replica("GET", "a") == b"theirs"
+
+
+def refusing_target(starter):
+    starter.serve()
+    start_target(starter, "--min-replicas-to-write", "100")
+    target = connect(starter, TARGET_PORT)
+    assert "CONFIG SET min-replicas-to-write 0" in Export(starter).result()["error"]
+    target("CONFIG", "SET", "min-replicas-to-write", 0)
+    # Only the script asks for the command statistics.
+    target("ACL", "SETUSER", "default", "-info", "+info|server", "+info|replication", "+info|keyspace", "+info|stats")
+    assert "a script that calls INFO" in Export(starter).result()["error"]
+
+
 def foreign_library(starter):
     starter.serve()
     start_target(starter)
@@ -374,4 +427,5 @@ if __name__ == "__main__":
     drills = [node_kills, used_target, applications_went_back, target_restart, unwatched_restart, foreign_library]
     drills += [library_before_start, library_during_outage, eviction, restored_source, large_key, drained_source]
     drills += [gentle_restart, write_before_restart, write_between_restarts]
+    drills += [target_failover, write_during_failover, refusing_target]
     main({drill.__name__: (drill, Starter) for drill in drills})

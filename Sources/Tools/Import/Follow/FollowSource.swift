@@ -17,7 +17,14 @@ extension BlockingRedisClient {
         let replies: [RESPValue]
         do { replies = try ask(commands) } catch { throw .interrupted("\(endpoint.name): \(error)") }
         guard let error = replies.lazy.compactMap(\.errorText).first else { return replies }
-        let isTemporary = ["LOADING", "TRYAGAIN", "BUSY "].contains { error.hasPrefix($0) }
+        // Not fatal, because a primary also lacks replicas for a moment after a failover.
+        if error.hasPrefix("NOREPLICAS") {
+            throw .interrupted(
+                "\(endpoint.name) refuses writes, because it has fewer replicas than its min-replicas-to-write. "
+                    + "If you raised that to stop the writers, run CONFIG SET min-replicas-to-write 0 there"
+            )
+        }
+        let isTemporary = ["LOADING", "TRYAGAIN", "BUSY ", "READONLY", "MASTERDOWN"].contains { error.hasPrefix($0) }
         throw isTemporary
             ? .interrupted("\(endpoint.name): \(error)") : .fatal("\(endpoint.name) has answered: \(error)")
     }

@@ -15,8 +15,10 @@ final class FollowTarget {
     private var libraries: Set<[UInt8]>?
     /// The number of the first batch that was sent after `libraries` were installed.
     private var firstBatchAfterLibraries = 0
-    /// Digests of the confirmed writes, against which `reconnect` checks a server that has restarted.
+    /// Digests of the confirmed writes, against which `reconnect` checks a server that has restarted or failed over.
     private var copied = CopiedKeys()
+    /// The `run_id` of the process that last accepted a batch.
+    private var run = ""
     /// The number of the last batch of writes that was sent. Batches are numbered from 1.
     private var sent = 0
     /// The changes of the last batch, until the server confirms them.
@@ -33,6 +35,7 @@ final class FollowTarget {
         }
         let writing = try client.require("COMMAND", "LIST", "FILTERBY", "ACLCAT", "write").elements ?? []
         script = GuardedWrites.script(writing: writing.compactMap(\.text))
+        _ = try readMark()
         let count = try client.keyCounts().values.reduce(0, +)
         let wasTarget = try client.require("EXISTS", GuardedWrites.record).number == 1
         guard replaces || count == 0 || wasTarget else {
@@ -43,35 +46,62 @@ final class FollowTarget {
             throw .fatal("\(endpoint.name) has functions. To overwrite or delete them all: --replace")
         }
         evictions = try client.info("evicted_keys", in: "stats")
+        run = try client.info("run_id")
+        // Without digests, this export cannot check what an earlier one left in another process.
+        if let record = try readRecord(), record.run != run { throw conflict(hasRestarted: true) }
         try write(GuardedWrites(), .unused)
     }
 
+    /// Connects to a primary. During a failover, the address may lead to a replica for a while.
     private static func connect(_ endpoint: RedisEndpoint) throws(FollowFailure) -> BlockingRedisClient {
-        do { return try BlockingRedisClient(endpoint) } catch { throw .interrupted("\(endpoint.name): \(error)") }
+        let client: BlockingRedisClient
+        do { client = try BlockingRedisClient(endpoint) } catch { throw .interrupted("\(endpoint.name): \(error)") }
+        guard try client.info("role", in: "replication") == "slave" else { return client }
+        throw .interrupted("\(endpoint.name) is a replica. Run vencejo export --follow with the address of its primary")
+    }
+
+    private func readRecord() throws(FollowFailure) -> (run: String, number: Int)? {
+        try client.require("GET", GuardedWrites.record).text.flatMap { GuardedWrites.parse(record: $0) }
+    }
+
+    /// See `GuardedWrites.markCommand`.
+    private func readMark() throws(FollowFailure) -> String {
+        do { return try client.require([GuardedWrites.markCommand(script)])[0].text ?? "" } catch {
+            guard case .fatal(let reason) = error else { throw error }
+            throw .fatal(
+                "the target does not allow a script that calls INFO, which the export needs to detect other writers. "
+                    + "Allow that, or export to a file. \(reason)"
+            )
+        }
     }
 
     /// Connects again. Throws `conflict` unless the server has only what this export wrote. A server that has restarted
-    /// may lack the newest batches, or all keys.
+    /// or failed over may lack the newest batches, or all keys.
     func reconnect() throws(FollowFailure) {
         client = try FollowTarget.connect(client.endpoint)
         evictions = try client.info("evicted_keys", in: "stats")
-        let record = try client.require("GET", GuardedWrites.record).text.flatMap { GuardedWrites.parse(record: $0) }
+        // The mark comes first, so that the script notices any write during the checks that follow.
+        let (mark, current, record) = (try readMark(), try client.info("run_id"), try readRecord())
         if record?.number == sent { confirmWrites() }
         let found = try readLibraries()
         // Libraries may be missing only if a restart has also lost the batches that were sent after them. A restart
         // never adds a library, so an unknown one means that somebody else has written.
         let mustHaveLibraries = record.map { $0.number >= firstBatchAfterLibraries } ?? false
         guard mustHaveLibraries ? found == libraries ?? found : found.isSubset(of: libraries ?? found) else {
-            throw conflict
+            throw conflict(hasRestarted: current != run)
         }
         libraries = libraries.map { _ in found }
-        guard let record else {
+        if let record, record.run == current {
+            // This writes, so that a server that refuses writes does not count as recovered.
+            try write(GuardedWrites(), .renumbered)
+        } else if let record {
+            guard copied.rewind(to: record.number), try hasOnlyCopiedKeys() else { throw conflict(hasRestarted: true) }
+            try write(GuardedWrites(), .checked(mark: mark))
+        } else {
             copied = CopiedKeys()
-            return try write(GuardedWrites(), .emptied)
+            try write(GuardedWrites(), .emptied)
         }
-        guard try client.info("run_id") != record.run else { return try write(GuardedWrites()) }
-        guard copied.rewind(to: record.number), try hasOnlyCopiedKeys() else { throw conflict }
-        try write(GuardedWrites(), .restarted)
+        run = current
     }
 
     /// Whether the server's keys and values are exactly those in `copied`, apart from keys that have expired.
@@ -105,8 +135,7 @@ final class FollowTarget {
     /// Sends a batch, and throws `conflict` if somebody else has written. An empty batch with the default `expected`
     /// only makes that check.
     ///
-    /// - Parameter expected: the state in which the script may find the server: `.unchanged` since the last batch,
-    ///   `.unused` (without a record), `.restarted` with keys, or `.emptied` of all keys.
+    /// - Parameter expected: the state in which the script may find the server.
     func write(_ writes: GuardedWrites, _ expected: GuardedWrites.ExpectedState = .unchanged) throws(FollowFailure) {
         if expected != .unchanged || !writes.changes.isEmpty {
             sent += 1
@@ -114,21 +143,29 @@ final class FollowTarget {
         }
         do { _ = try client.require([writes.command(script, expected, number: sent)]) } catch {
             guard case .fatal(let reason) = error else { throw error }
-            if reason.contains("Unknown Redis command") {
+            if reason.contains("Unknown"), reason.hasSuffix("(HPEXPIREAT)") {
                 throw .fatal("\(client.endpoint.name) is too old: expiring hash fields need Redis 7.4 or Valkey 9.0")
+            }
+            // A proxy may keep the connection open through a failover.
+            if reason.contains("answered: " + GuardedWrites.otherRun) {
+                throw .interrupted("a restart or failover of \(client.endpoint.name)")
             }
             guard reason.contains("answered: " + GuardedWrites.conflict) else { throw error }
             try checkEvictions()
-            throw conflict
+            throw conflict(hasRestarted: try client.info("run_id") != run)
         }
         if expected != .unchanged || !writes.changes.isEmpty { confirmWrites() }
     }
 
-    private var conflict: FollowFailure {
-        .fatal(
-            "somebody else has written to \(client.endpoint.name), or that cannot be ruled out, "
-                + "so it is left alone. If no application uses it, delete its key \(GuardedWrites.record) "
-                + "and use --replace"
+    private func conflict(hasRestarted: Bool) -> FollowFailure {
+        let name = client.endpoint.name
+        let reason =
+            hasRestarted
+            ? "\(name) has restarted or failed over, and the export cannot rule out that somebody else has written"
+            : "somebody else has written to \(name)"
+        return .fatal(
+            "\(reason), so it is left alone. If no application uses it, run DEL \(GuardedWrites.record) there, "
+                + "and then vencejo export --follow with --replace"
         )
     }
 
@@ -136,7 +173,7 @@ final class FollowTarget {
     func check() throws(FollowFailure) {
         try checkEvictions()
         guard let libraries else { return }
-        guard try libraries == readLibraries() else { throw conflict }
+        guard try libraries == readLibraries() else { throw conflict(hasRestarted: false) }
     }
 
     private func checkEvictions() throws(FollowFailure) {
@@ -158,9 +195,8 @@ final class FollowTarget {
         libraries = try readLibraries()
         firstBatchAfterLibraries = sent + 1
         // Stores `firstBatchAfterLibraries` in the server's record, so that `reconnect` can tell whether a restart has
-        // kept the libraries. The server has not restarted: `.restarted` is passed only because an empty batch with
-        // `.unchanged` would leave the record as it is.
-        try write(GuardedWrites(), .restarted)
+        // kept the libraries.
+        try write(GuardedWrites(), .renumbered)
     }
 
     /// The number of keys in each database that has any, not counting the key of the record.

@@ -40,5 +40,16 @@ extension RealProcesses {
             let result = try await Executable.run("/usr/bin/env", ["TARGET=" + server] + script, within: 500)
             #expect(result.exit == .code(0), "\(result.lines)")
         }
+
+        @Test(
+            "export --follow says why it cannot write to a target",
+            .enabled(if: Python.hasRedis, "needs Python with redis; see VENCEJO_PYTHON"),
+            .timeLimit(.minutes(2))
+        )
+        func refusedFollow() async throws {
+            let arguments = [try Executable.vencejo(), "refusing_target"]
+            let result = try await Python.run("Redis/follow.py", arguments)
+            #expect(result.exit == .code(0), "\(result.lines)")
+        }
     }
 }
