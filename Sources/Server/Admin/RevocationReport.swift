@@ -4,8 +4,6 @@ package struct RevocationReport: AdminReport, Sendable, Equatable {
     package var state: String? = "done"
     /// The names of the members that have not confirmed the change. Nil if there are none.
     package var unreached: [String]?
-    /// Always false: every member that is not in `unreached` has the change.
-    package var unconfirmed: Bool? = false
 
     package init(unreached: [String]) { self.unreached = unreached.isEmpty ? nil : unreached }
 }

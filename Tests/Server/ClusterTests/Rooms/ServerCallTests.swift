@@ -1,6 +1,7 @@
 import Admin
 import AdminClient
 import Foundation
+import Primitives
 import TestKit
 import Testing
 import VencejoClient
@@ -186,7 +187,10 @@ extension ProcessCluster {
     /// A new cluster is ready a moment before all its nodes know that they run the same version.
     func awaitNewestLevel() async throws {
         for index in nodes.indices {
-            try #require(try await eventually(within: 30) { try await status(index).featureLevel ?? 0 >= 3 })
+            let hasRisen = try await eventually(within: 30) {
+                try await status(index).featureLevel == Int(FeatureLevel.newest)
+            }
+            try #require(hasRisen)
         }
     }
 }
