@@ -90,4 +90,6 @@ package enum FeatureLevel {
     @inlinable package static var longScripts: UInt16 { 7 }
     /// What Redis clients publish is not stored unless a namespace asks for it, or the room is in use.
     @inlinable package static var plainChannels: UInt16 { 7 }
+    /// RESTORE judges a dump of any RDB version by its type, and reads the short back lengths of listpacks.
+    @inlinable package static var anyRDBVersion: UInt16 { 7 }
 }

@@ -42,6 +42,12 @@ package enum ExportJob {
             }
             return !reader.isComplete
         }
+        if let name = reader.ambiguousStream {
+            Output.error(
+                "vencejo: do not load this file into Redis 8.8.0 or Valkey 9.1.0, which would crash on the stream "
+                    + "\(String(decoding: name, as: UTF8.self).debugDescription). For them, use export --follow"
+            )
+        }
         return reader.keys
     }
 

@@ -58,7 +58,9 @@ extension CommandTranslator {
     /// Splits a RESTORE of a hash with expiring fields into commands whose expiry times can be held back. Returns nil
     /// for other values.
     mutating func restoringCommands(_ words: [[UInt8]], _ now: Int64) -> [[[UInt8]]]? {
-        guard words.count > 3, let type = words[3].first, RDBLayout.hasDeadlines(type) else { return nil }
+        guard words.count > 3, let type = words[3].first, RDBLayout.hasDeadlines(type),
+            RestorePayload.hasKnownMeaning(words[3])
+        else { return nil }
         var rest = words[3].dropFirst().dropLast(RedisDump.footer)
         var pieces = RDBPieces(key: words[1], type: type, limit: limit)
         var commands = [[Array("DEL".utf8), words[1]]]

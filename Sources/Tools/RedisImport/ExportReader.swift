@@ -1,7 +1,11 @@
+import Keys
+
 /// Extracts the RDB file from a node's reply to SYNC, and verifies its structure and checksum on the way.
 package struct ExportReader {
     package private(set) var keys = 0
     package private(set) var isComplete = false
+    /// The name of the first stream that a server with short back lengths (`BackLength`) cannot read from this file.
+    package private(set) var ambiguousStream: [UInt8]?
     /// The line that precedes the file. Nil once it has been read.
     private var header: [UInt8]? = []
     private var file = RDBFileReader(limit: 4 << 20)
@@ -15,6 +19,7 @@ package struct ExportReader {
         content.withUnsafeBytes { file.feed($0) }
         do throws(RDBFileError) {
             while let event = try file.next() {
+                if ambiguousStream == nil { ambiguousStream = ExportReader.ambiguousStream(in: event) }
                 switch event {
                 case .value, .completed, .refused(_, .some, _): keys += 1
                 case .end: isComplete = true
@@ -25,6 +30,17 @@ package struct ExportReader {
             throw .file(error)
         }
         return content.dropLast(isComplete ? file.remainder.count : 0)
+    }
+
+    private static func ambiguousStream(in event: RDBFileReader.Event) -> [UInt8]? {
+        switch event {
+        case .value(let key, let payload):
+            return (RedisDump.withShortBackLengths(payload) ?? payload) == payload ? nil : key.name
+        case .commands(let key, let commands):
+            let words = commands.filter { $0[0].elementsEqual("XADD".utf8) }.flatMap { $0.dropFirst(3) }
+            return words.contains { BackLength.isAmbiguous(forStringOf: $0.count) } ? key.name : nil
+        default: return nil
+        }
     }
 
     private mutating func skipHeader(_ bytes: [UInt8]) throws(SourceError) -> ArraySlice<UInt8> {

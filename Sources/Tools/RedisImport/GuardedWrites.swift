@@ -50,8 +50,33 @@ package struct GuardedWrites {
     private var arguments: [[UInt8]] = []
     /// The database that the commands so far leave selected.
     private var database = 0
+    /// The dumps that differ if the target has short back lengths (`BackLength`), by their place in `arguments`.
+    private var shortDumps: [Int: [UInt8]] = [:]
 
     package init() {}
+
+    /// A batch whose result is the dump of a stream, which shows the form of the target's back lengths. It borrows the
+    /// key of the record, which the script then stores again.
+    package static var backLengthProbe: GuardedWrites {
+        let (key, value) = (Array(record.utf8), [UInt8](repeating: 120, count: BackLength.shortestAmbiguousString))
+        var writes = GuardedWrites()
+        writes.add("UNLINK", [key])
+        writes.add("XADD", [key, Array("1-1".utf8), Array("f".utf8), value])
+        writes.add("DUMP", [key])
+        return writes
+    }
+
+    /// Whether the target's result of `backLengthProbe` has short back lengths. Nil if it cannot be read.
+    package static func hasShortBackLengths(probe dump: [UInt8]) -> Bool? {
+        RedisDump.withShortBackLengths(dump).map { $0 == dump }
+    }
+
+    package var dependsOnBackLengths: Bool { !shortDumps.isEmpty }
+
+    /// Makes the batch fit for a target with short back lengths.
+    package mutating func shortenBackLengths() {
+        for (place, dump) in exchange(&shortDumps, with: [:]) { arguments[place] = dump }
+    }
 
     /// Adds the commands that replace a key with `dump`, a result of `DUMP`. Without a dump, they remove the key.
     ///
@@ -61,10 +86,11 @@ package struct GuardedWrites {
         if exchange(&self.database, with: database) != database { add("SELECT", [Decimal.bytes(of: Int64(database))]) }
         guard let dump else { return add("UNLINK", [key]) }
         guard dump.first == RDBLayout.expiringHash else {
-            return add(
-                "RESTORE",
-                [key, Decimal.bytes(of: deadline ?? 0), dump, Array("REPLACE".utf8), Array("ABSTTL".utf8)]
-            )
+            add("RESTORE", [key, Decimal.bytes(of: deadline ?? 0), dump, Array("REPLACE".utf8), Array("ABSTTL".utf8)])
+            if let short = RedisDump.withShortBackLengths(dump), short != dump {
+                shortDumps[arguments.count - 3] = short
+            }
+            return
         }
         // Redis and Valkey refuse each other's dumps of hashes with expiring fields, so rebuild the hash with commands.
         add("UNLINK", [key])
@@ -117,7 +143,8 @@ package struct GuardedWrites {
         return (String(words[0]), number)
     }
 
-    /// Returns the source of the Lua script. If a command fails, the script's error ends in its name, in parentheses.
+    /// Returns the source of the Lua script. The script returns the reply to the last command. If a command fails, the
+    /// error ends in its name, in parentheses.
     ///
     /// - Parameter commands: the names of the target's commands that write. The `FUNCTION` commands are left out of the
     ///   sum. A script cannot call them, so the export sends them directly, and would take its own calls for a conflict
@@ -152,9 +179,9 @@ package struct GuardedWrites {
                 end
                 return redis.error_reply('\(conflict) by somebody else')
             end
-            local at, failure = 3, nil
+            local at, failure, reply = 3, nil, 1
             while at <= #ARGV and not failure do
-                local reply = redis.pcall(unpack(ARGV, at + 1, at + ARGV[at]))
+                reply = redis.pcall(unpack(ARGV, at + 1, at + ARGV[at]))
                 if type(reply) == 'table' and reply.err then
                     failure = {err = reply.err .. ' (' .. ARGV[at + 1] .. ')'}
                 end
@@ -164,7 +191,7 @@ package struct GuardedWrites {
             if at > 3 or ARGV[1] ~= 'unchanged' then
                 redis.call('SET', '\(record)', string.format('%s %d %s', run, writes() + 1, ARGV[2]))
             end
-            return failure or 1
+            return failure or reply
             """
         return Array(text.utf8)
     }

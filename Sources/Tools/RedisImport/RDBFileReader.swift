@@ -4,7 +4,6 @@ import Primitives
 /// Why an RDB file cannot be read any further.
 package enum RDBFileError: Error, Equatable {
     case noRDBFile
-    case newerVersion(Int)
     case unknownType(UInt8)
     case damaged
     case wrongChecksum
@@ -12,8 +11,6 @@ package enum RDBFileError: Error, Equatable {
     package var text: String {
         switch self {
         case .noRDBFile: "this is neither an RDB file nor an AOF file"
-        case .newerVersion(let version):
-            "the snapshot has RDB version \(version); supported: those of Redis, and 80 (Valkey 9.1)"
         case .unknownType(let type): "the snapshot has a \(UnsupportedRDB.name(ofType: type)), which cannot be read"
         case .damaged: "the snapshot is damaged"
         case .wrongChecksum: "the snapshot is damaged: its checksum is wrong"
@@ -212,8 +209,8 @@ package struct RDBFileReader {
         dialect = magic.starts(with: "VALKEY".utf8) ? .valkey : .redis
         guard dialect == .valkey || magic.starts(with: "REDIS".utf8) else { throw .noRDBFile }
         let digits = magic.drop { $0 < 48 || $0 > 57 }
-        guard let number = Int(String(decoding: digits, as: UTF8.self)) else { throw .noRDBFile }
-        guard number > 0, RDBDialect(version: UInt16(clamping: number)) == dialect else { throw .newerVersion(number) }
+        // No version is too new: a file is judged by the types and opcodes in it.
+        guard let number = Int(String(decoding: digits, as: UTF8.self)), number > 0 else { throw .noRDBFile }
         version = number
         stage = .opcode
     }
@@ -230,7 +227,7 @@ package struct RDBFileReader {
 
     private mutating func begin(_ first: UInt8) throws(RDBFileError) {
         _ = take(1)
-        if let opcode = RDBLayout.Opcode(rawValue: first) {
+        if let opcode = RDBLayout.Opcode(rawValue: first), dialect == .redis || opcode != .hashTemplate {
             walker = RDBWalker(dialect == .valkey && opcode == .keyMetadata ? RDBLayout.slotImport : opcode.items)
             stage = .fields(opcode)
         } else {

@@ -344,6 +344,27 @@ def refusing_target(starter):
     assert "a script that calls INFO" in Export(starter).result()["error"]
 
 
+def boundary_streams(starter):
+    """Servers disagree on how a stream value of these sizes is encoded. It travels both ways."""
+    starter.serve()
+    start_target(starter, "--repl-diskless-sync-delay", "0")
+    node, target = connect(starter, 6379), connect(starter, TARGET_PORT)
+    for size in (16377, 16378, 16379, 2097146):
+        node("XADD", size, "1-1", "f", "x" * size, "g", "y")
+        node("XADD", size, "2-1", "x" * size, "next")
+        node("XGROUP", "CREATE", size, "g", "0")
+        node("XREADGROUP", "GROUP", "g", "c", "STREAMS", size, ">")
+    export = Export(starter)
+    export.await_equal()
+    export.finish()
+    compare(starter)
+    assert target("XREVRANGE", 16378, "+", "-") == node("XREVRANGE", 16378, "+", "-")
+    target("DEL", RECORD)
+    node("FLUSHALL")
+    starter.run("vencejo", "import", f"redis://{starter.host}:{TARGET_PORT}", "--until-idle", "1")
+    compare(starter)
+
+
 def foreign_library(starter):
     starter.serve()
     start_target(starter)
@@ -427,5 +448,5 @@ if __name__ == "__main__":
     drills = [node_kills, used_target, applications_went_back, target_restart, unwatched_restart, foreign_library]
     drills += [library_before_start, library_during_outage, eviction, restored_source, large_key, drained_source]
     drills += [gentle_restart, write_before_restart, write_between_restarts]
-    drills += [target_failover, write_during_failover, refusing_target]
+    drills += [target_failover, write_during_failover, refusing_target, boundary_streams]
     main({drill.__name__: (drill, Starter) for drill in drills})

@@ -124,6 +124,93 @@ import Testing
         }
     }
 
+    private func sealed(_ value: [UInt8], version: UInt64) -> [UInt8] {
+        let content = value + RDBFile.little(version, 2)
+        return content + RDBFile.little(content.withUnsafeBytes { CRC64.extend(0, $0) })
+    }
+
+    @Test("RESTORE judges a dump of any version by its type from level 7 on, and answers like 0.6.0 below it")
+    func anyVersion() {
+        for version: UInt64 in [81, 999] {
+            let command = words("RESTORE k 0") + [sealed(bytes(Self.valkeyHash).dropLast(10), version: version)]
+            var (old, new) = (keyspace(level: 6), keyspace(level: 7))
+            #expect(run(command, &old) == "-ERR DUMP payload version or checksum are wrong")
+            #expect(run(command, &new) == "+OK" && run(words("HGET k b"), &new) == "2")
+        }
+    }
+
+    @Test("a replicated RESTORE of a newer Valkey is not read with the type numbers of Redis")
+    func replicatedRestore() {
+        let rows = [(Self.valkeyHash, "2"), (Self.redisHash, "")]
+        for (hex, value) in rows {
+            var (keys, translator) = (keyspace(level: 7), CommandTranslator(holdsExpiries: false, limit: 4000))
+            let command = words("RESTORE k 0") + [sealed(bytes(hex).dropLast(10), version: 81)]
+            if case .apply(let commands) = translator.translate(command, now: 0) {
+                for command in commands { run(command, &keys) }
+            }
+            #expect(run(words("HGET k b"), &keys) == value)
+        }
+    }
+
+    /// A listpack of a string of `count` bytes with this back length, followed by `y`.
+    private func boundaryListpack(_ count: Int, _ backLength: [UInt8]) -> [UInt8] {
+        let long = RDBFile.join([0xf0], RDBFile.little(UInt64(count), 4), Array(repeating: 120, count: count))
+        let elements = RDBFile.join(long, backLength, [0x81, 121, 2, 0xff])
+        let packed = RDBFile.join(RDBFile.little(UInt64(elements.count + 6), 4), [2, 0], elements)
+        return RDBFile.join([0x80], RDBFile.little(UInt64(packed.count), 4).reversed(), packed)
+    }
+
+    @Test("both forms of a back length are read, at each boundary and in each type")
+    func backLengths() {
+        let forms: [(count: Int, backLength: [UInt8])] = [
+            (16377, [0x7f, 0xfe]), (16378, [0x7f, 0xff]), (16378, [0, 0xff, 0xff]), (16379, [1, 0x80, 0x80]),
+            (2_097_146, [0x7f, 0xff, 0xff]), (2_097_146, [0, 0xff, 0xff, 0xff]),
+        ]
+        let types: [(head: [UInt8], query: String, answer: String)] = [
+            ([18, 1, 2], "LINDEX k 1", "y"), ([20], "SISMEMBER k y", ":1"), ([16], "HVALS k", "y"),
+        ]
+        for (count, backLength) in forms {
+            for (head, query, answer) in types.prefix(count < 20000 ? 3 : 1) {
+                var keys = keyspace(level: 7)
+                run(words("RESTORE k 0") + [sealed(head + boundaryListpack(count, backLength), version: 11)], &keys)
+                #expect(run(words(query), &keys) == answer, "\(count) \(backLength)")
+            }
+        }
+        #expect([268_435_449, 268_435_450, 268_435_451].filter(BackLength.isAmbiguous) == [268_435_450])
+    }
+
+    @Test("below level 7, a short back length is misread exactly as 0.6.0 misreads it")
+    func backLengthsOfOlderLevels() {
+        var keys = keyspace(level: 6)
+        run(words("RESTORE k 0") + [sealed([18, 1, 2] + boundaryListpack(16378, [0x7f, 0xff]), version: 11)], &keys)
+        #expect(run(words("LINDEX k 1"), &keys) == "121")
+    }
+
+    @Test("an export notices a stream whose back lengths depend on the target", arguments: [16377, 16378])
+    func exportedBackLengths(count: Int) throws {
+        var (keys, reply) = (keyspace(level: 7), RESPWriter(version: 2))
+        run(words("XADD k 1-1 f") + [Array(repeating: 120, count: count)] + words("g y"), &keys)
+        run(words("XADD k 2-1 f z"), &keys)
+        keys.execute(Call(words("DUMP k"), database: 0), &reply)
+        let dump = Array(reply.bytes.drop { $0 != 10 }.dropFirst().dropLast(2))
+        let short = try #require(RedisDump.withShortBackLengths(dump))
+        #expect(dump.count - short.count == count - 16377)
+        #expect(GuardedWrites.hasShortBackLengths(probe: short) == true)
+        #expect(run(words("RESTORE copy 0") + [short], &keys) == "+OK")
+        #expect(run(words("XRANGE copy - +"), &keys) == run(words("XRANGE k - +"), &keys))
+
+        var writes = GuardedWrites()
+        writes.set([107], in: 0, to: dump, deadline: nil)
+        #expect(writes.dependsOnBackLengths == (count == 16378))
+        writes.shortenBackLengths()
+        #expect(writes.command([], .unchanged, number: 1).suffix(3).first == short)
+
+        var (file, reader) = (RDBFile(), ExportReader())
+        file.key("k", dump[0], Array(dump.dropFirst().dropLast(10)))
+        _ = try reader.take(Array("$EOF:mark\r\n".utf8) + file.finished)
+        #expect(reader.ambiguousStream == (count == 16378 ? [107] : nil))
+    }
+
     private func packed(_ texts: String...) -> [UInt8] { RDBFile.string(RDBFile.listpack(texts)) }
 
     @Test("an import gives hashes the fields of their template", arguments: [20, 1000])

@@ -256,10 +256,25 @@ import Testing
         bytes[14] ^= 1
         #expect(throws: RDBFileError.wrongChecksum) { try events(bytes) }
         #expect(throws: RDBFileError.noRDBFile) { try events(Array("GET / HTTP/1.1".utf8)) }
-        #expect(throws: RDBFileError.newerVersion(80)) { try events(RDBFile(version: "0080").finished) }
-        #expect(throws: RDBFileError.newerVersion(81)) { try events(RDBFile(magic: "VALKEY081").finished) }
+        #expect(throws: RDBFileError.noRDBFile) { try events(RDBFile(version: "0000").finished) }
         file.key("k", 99, [])
         #expect(throws: RDBFileError.unknownType(99)) { try events(file.finished) }
+    }
+
+    @Test(
+        "a file of any version is judged by its types",
+        arguments: ["VALKEY081", "VALKEY999", "REDIS0016", "REDIS0099"]
+    )
+    func anyVersion(magic: String) throws {
+        var (file, known) = (RDBFile(magic: magic), RDBFile())
+        file.key("k", 0, RDBFile.string("value"))
+        known.key("k", 0, RDBFile.string("value"))
+        #expect(try events(file.finished) == events(known.finished))
+        for type: UInt8 in magic.hasPrefix("VALKEY") ? [23, 24, 0xf2] : [22, 40] {
+            var newer = file
+            newer.key("k", type, [])
+            #expect(throws: RDBFileError.unknownType(type)) { try events(newer.finished) }
+        }
     }
 
     @Test("a value or library of exactly the limit stays whole, an expiry may be in seconds, and a checksum zero")

@@ -145,11 +145,11 @@ import Testing
         #expect(throws: SourceError.self) { try events(&reader, "*1\r\n$9223372036854775807\r\n") }
     }
 
-    @Test("no full sync starts for a snapshot of an unknown version, or for a file that no Redis has written")
+    @Test("no full sync starts for a snapshot without a version, or for a file that no Redis has written")
     func foreignFiles() {
         var reader = SourceReader(limit: 1000, user: "", password: "", from: nil)
-        let answers = "+PONG\r\n+OK\r\n+OK\r\n+FULLRESYNC abc 100\r\n$99\r\nREDIS0099"
-        #expect(throws: SourceError.file(.newerVersion(99))) { try events(&reader, answers) }
+        let answers = "+PONG\r\n+OK\r\n+OK\r\n+FULLRESYNC abc 100\r\n$99\r\nREDIS0000"
+        #expect(throws: SourceError.file(.noRDBFile)) { try events(&reader, answers) }
         for text in ["key,value\nSET,a,b\n", "SET a 1\nSET b 2\n", "{\"a\": 1, \"b\": 2}", "file a.aof seq 1 type i\n"]
         {
             reader = SourceReader(limit: 1000)

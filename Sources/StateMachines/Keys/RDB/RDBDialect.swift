@@ -9,15 +9,9 @@ package enum RDBDialect: String, Sendable, CaseIterable {
     /// The latest deadline that a hash field can have here, in the year 4199. Valkey allows later ones.
     package static var latestFieldDeadline: Int64 { Deadlines.latest }
 
-    /// Returns nil for a version that cannot be read.
-    package init?(version: UInt16) {
-        switch version {
-        // Redis raises its version with each new type, and values of the older types stay the same.
-        case ..<RDBDialect.valkey.newestVersion: self = .redis
-        case RDBDialect.valkey.newestVersion: self = .valkey
-        default: return nil
-        }
-    }
+    /// The dialect of a dump. No version is too new: both servers raise it with each new type, and values of the older
+    /// types stay the same.
+    package init(version: UInt16) { self = version < RDBDialect.valkey.newestVersion ? .redis : .valkey }
 
     /// The version of Redis 8.8 or Valkey 9.1, which are the newest that RESTORE accepts below feature level 6.
     var newestVersion: UInt16 { self == .redis ? 14 : 80 }

@@ -72,64 +72,6 @@ extension RDBWriter {
     }
 }
 
-/// Writes a listpack. Source: https://github.com/antirez/listpack/blob/master/listpack.md
-private struct ListpackWriter {
-    private var bytes: [UInt8] = [0, 0, 0, 0, 0, 0]
-    private var count = 0
-
-    mutating func integer(_ value: Int64) {
-        let start = bytes.count
-        if value >= 0, value < 128 {
-            bytes.append(UInt8(value))
-        } else {
-            bytes.append(0xf4)
-            little(UInt64(bitPattern: value), 8)
-        }
-        finish(from: start)
-    }
-
-    mutating func string(_ content: [UInt8]) {
-        let start = bytes.count
-        if content.count < 64 {
-            bytes.append(0x80 | UInt8(content.count))
-        } else if content.count < 4096 {
-            bytes.append(0xe0 | UInt8(content.count >> 8))
-            bytes.append(UInt8(content.count & 0xff))
-        } else {
-            bytes.append(0xf0)
-            little(UInt64(content.count), 4)
-        }
-        bytes += content
-        finish(from: start)
-    }
-
-    /// Each element is followed by its length, seven bits per byte, high bits first. All bytes except the first have
-    /// the top bit set.
-    private mutating func finish(from start: Int) {
-        count += 1
-        let size = bytes.count - start
-        let width = RDBReader.listpackLengthWidth(size)
-        for step in stride(from: width - 1, through: 0, by: -1) {
-            bytes.append(UInt8(truncatingIfNeeded: size >> (7 * step)) & 0x7f | (step == width - 1 ? 0 : 0x80))
-        }
-    }
-
-    private mutating func little(_ value: UInt64, _ size: Int) {
-        for step in 0..<size { bytes.append(UInt8(truncatingIfNeeded: value >> UInt64(8 * step))) }
-    }
-
-    /// Returns the listpack with its header: the size in bytes, and the number of elements, or 0xffff if there are
-    /// more.
-    func finished() -> [UInt8] {
-        var all = bytes + [0xff]
-        for step in 0..<4 { all[step] = UInt8(truncatingIfNeeded: all.count >> (8 * step)) }
-        let shown = min(count, 0xffff)
-        all[4] = UInt8(shown & 0xff)
-        all[5] = UInt8(shown >> 8)
-        return all
-    }
-}
-
 extension RDBReader {
     /// `version` is 1 for Redis 5 and 6, 2 for 7.0, 3 for 7.2, 4 for 8.6 and 5 for 8.8. From 4 on, the producers'
     /// deduplication state follows the groups. It is left unread, because nodes do not store it.

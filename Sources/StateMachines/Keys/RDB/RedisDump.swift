@@ -61,10 +61,11 @@ package enum RedisDump {
         return UInt16(payload[payload.count - footer]) | UInt16(payload[payload.count - footer + 1]) << 8
     }
 
-    /// The feature level from which a payload's version is accepted, or nil if it is unknown.
+    /// The feature level from which a payload's version is accepted, or nil if it has none.
     private static func versionLevel(of payload: [UInt8]) -> UInt16? {
-        guard let version = version(of: payload), let dialect = RDBDialect(version: version) else { return nil }
-        if version > dialect.newestVersion { return FeatureLevel.redis810Commands }
+        guard let version = version(of: payload) else { return nil }
+        if version > RDBDialect.valkey.newestVersion { return FeatureLevel.anyRDBVersion }
+        if version > RDBDialect(version: version).newestVersion { return FeatureLevel.redis810Commands }
         if version <= sharedVersion { return FeatureLevel.initial }
         return version == deadlinesVersion ? FeatureLevel.fieldExpiry : FeatureLevel.rdbDialects
     }
@@ -83,7 +84,8 @@ package enum RedisDump {
         level: UInt16
     ) throws(CommandError) -> Value {
         var reader = RDBReader(payload.dropLast(10), limit: Int(clamping: configuration.protoMaxBulkLength))
-        guard let tag = reader.byte(), let dialect = version(of: payload).flatMap(RDBDialect.init(version:)) else {
+        reader.readsShortBackLengths = level >= FeatureLevel.anyRDBVersion
+        guard let tag = reader.byte(), let dialect = version(of: payload).map(RDBDialect.init(version:)) else {
             throw badData
         }
         // Older replicas name the types that they do not know.
@@ -102,7 +104,9 @@ extension RedisDump {
     /// The feature level that is needed to read a payload.
     static func level(of payload: [UInt8]) -> UInt16 {
         let type = payload.first.flatMap(RDBType.init)
-        return max(type?.level ?? FeatureLevel.initial, versionLevel(of: payload) ?? FeatureLevel.initial)
+        // Older replicas do not ask to wait for such a version. They take it for damage, and scripts see their error.
+        let needed = versionLevel(of: payload).flatMap { $0 == FeatureLevel.anyRDBVersion ? nil : $0 }
+        return max(type?.level ?? FeatureLevel.initial, needed ?? FeatureLevel.initial)
     }
 }
 
@@ -244,6 +248,8 @@ package struct RDBReader {
     /// Moves instead of the slice, because every new slice would cost a retain.
     private var position: Int
     let limit: Int
+    /// See `BackLength`. False only where a replica must read a listpack as earlier releases do.
+    var readsShortBackLengths = true
 
     package init(_ bytes: ArraySlice<UInt8>, limit: Int) {
         self.bytes = bytes
@@ -526,18 +532,20 @@ package struct RDBReader {
             let before = reader.position
             guard let element = reader.listpackElement(first) else { return nil }
             elements.append(element)
-            // Each element is followed by its length, for walks from the end.
-            guard reader.pass(RDBReader.listpackLengthWidth(reader.position - before + 1)) != nil else { return nil }
+            guard reader.passBackLength(of: reader.position - before + 1, mayBeShort: readsShortBackLengths) else {
+                return nil
+            }
         }
         return reader.isAtEnd ? elements : nil
     }
 
-    /// Returns the size of the length that follows an element of `size` bytes.
-    static func listpackLengthWidth(_ size: Int) -> Int {
-        size <= 127 ? 1 : size < 16383 ? 2 : size < 2_097_151 ? 3 : size < 268_435_455 ? 4 : 5
+    /// Skips the `BackLength` of an element of `size` bytes. Where it has two forms, only the long one begins with 0.
+    mutating func passBackLength(of size: Int, mayBeShort: Bool) -> Bool {
+        guard let first = byte() else { return false }
+        return pass(BackLength.width(of: size, isShort: mayBeShort && first != 0) - 1) != nil
     }
 
-    private mutating func listpackElement(_ first: UInt8) -> [UInt8]? {
+    mutating func listpackElement(_ first: UInt8) -> [UInt8]? {
         func number(_ bits: Int64, width: Int64) -> [UInt8] {
             Decimal.bytes(of: (bits << (64 - width)) >> (64 - width))
         }

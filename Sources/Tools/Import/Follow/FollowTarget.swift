@@ -19,6 +19,8 @@ final class FollowTarget {
     private var copied = CopiedKeys()
     /// The `run_id` of the process that last accepted a batch.
     private var run = ""
+    /// Whether the server's listpacks have short back lengths (`BackLength`). Nil until a stream depends on it.
+    private var hasShortBackLengths: Bool?
     /// The number of the last batch of writes that was sent. Batches are numbered from 1.
     private var sent = 0
     /// The changes of the last batch, until the server confirms them.
@@ -80,6 +82,7 @@ final class FollowTarget {
     func reconnect() throws(FollowFailure) {
         client = try FollowTarget.connect(client.endpoint)
         evictions = try client.info("evicted_keys", in: "stats")
+        hasShortBackLengths = nil
         // The mark comes first, so that the script notices any write during the checks that follow.
         let (mark, current, record) = (try readMark(), try client.info("run_id"), try readRecord())
         if record?.number == sent { confirmWrites() }
@@ -137,11 +140,30 @@ final class FollowTarget {
     ///
     /// - Parameter expected: the state in which the script may find the server.
     func write(_ writes: GuardedWrites, _ expected: GuardedWrites.ExpectedState = .unchanged) throws(FollowFailure) {
+        var writes = writes
+        if writes.dependsOnBackLengths, try needsShortBackLengths() { writes.shortenBackLengths() }
+        _ = try send(writes, expected)
+    }
+
+    private func needsShortBackLengths() throws(FollowFailure) -> Bool {
+        if let hasShortBackLengths { return hasShortBackLengths }
+        let dump = try send(.backLengthProbe, .renumbered).bytes ?? []
+        guard let isShort = GuardedWrites.hasShortBackLengths(probe: dump) else {
+            throw .fatal("\(client.endpoint.name) dumps streams in an unknown format, and may not read ours")
+        }
+        hasShortBackLengths = isShort
+        return isShort
+    }
+
+    private func send(_ writes: GuardedWrites, _ expected: GuardedWrites.ExpectedState) throws(FollowFailure)
+        -> RESPValue
+    {
         if expected != .unchanged || !writes.changes.isEmpty {
             sent += 1
             unconfirmed = writes.changes
         }
-        do { _ = try client.require([writes.command(script, expected, number: sent)]) } catch {
+        let reply: RESPValue
+        do { reply = try client.require([writes.command(script, expected, number: sent)])[0] } catch {
             guard case .fatal(let reason) = error else { throw error }
             if reason.contains("Unknown"), reason.hasSuffix("(HPEXPIREAT)") {
                 throw .fatal("\(client.endpoint.name) is too old: expiring hash fields need Redis 7.4 or Valkey 9.0")
@@ -155,6 +177,7 @@ final class FollowTarget {
             throw conflict(hasRestarted: try client.info("run_id") != run)
         }
         if expected != .unchanged || !writes.changes.isEmpty { confirmWrites() }
+        return reply
     }
 
     private func conflict(hasRestarted: Bool) -> FollowFailure {

@@ -191,7 +191,7 @@ import Testing
         let cases: [(content: [[UInt8]], version: UInt16, ending: String)] = [
             ([[22, 1], field], 80, "OK"), ([[22, 1], field], 12, "unknown RDB type 22 is not supported"),
             ([[22, 2], field, field], 80, "Bad data format"), ([[22, 0]], 80, "Bad data format"),
-            ([[0, 1, 49]], 15, "OK"), ([[0, 1, 49]], 81, "version or checksum are wrong"),
+            ([[0, 1, 49]], 15, "OK"), ([[24, 1], field], 81, "unknown RDB type 24 is not supported"),
             ([[7, 0x81, 69, 226, 82, 56, 223, 145, 44, 3]], 10, "a module (ReJSON-RL) is not supported"),
         ]
         for (content, version, ending) in cases {
