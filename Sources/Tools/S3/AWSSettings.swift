@@ -132,7 +132,7 @@ struct AWSSettings {
             }
         } else {
             guard isLabel(region) else { throw S3Failure(description: "\(region) is not a region of AWS") }
-            text = "\(service).\(region).amazonaws.com\(region.hasPrefix("cn-") ? ".cn" : "")"
+            text = "\(service).\(region).\(AWSSettings.domain(of: region))"
             if style != "path", let bucket, isLabel(bucket) { (text, path) = ("\(bucket).\(text)", "/") }
             text = "https://" + text
         }
@@ -140,6 +140,15 @@ struct AWSSettings {
             throw S3Failure(description: "the endpoint of \(service) must be a URL such as https://host:9000")
         }
         return url
+    }
+
+    /// The domain of a region's partition of AWS. Source: `dnsSuffix` in botocore's partitions.json.
+    private static func domain(of region: String) -> String {
+        let partitions = [
+            ("cn-", "amazonaws.com.cn"), ("eusc-", "amazonaws.eu"), ("us-iso-", "c2s.ic.gov"),
+            ("us-isob-", "sc2s.sgov.gov"), ("us-isof-", "csp.hci.ic.gov"), ("eu-isoe-", "cloud.adc-e.uk"),
+        ]
+        return partitions.first { region.hasPrefix($0.0) }?.1 ?? "amazonaws.com"
     }
 
     /// The first 256 KiB of a text file, without surrounding whitespace.

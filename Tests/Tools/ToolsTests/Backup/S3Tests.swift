@@ -35,6 +35,20 @@ import Testing
         #expect(throws: S3Failure.self) { try url("b", ["AWS_ENDPOINT_URL": "localhost:9000"]) }
     }
 
+    @Test(
+        "a region has the domain of its partition, as in botocore",
+        arguments: [
+            ("eusc-de-east-1", "amazonaws.eu"), ("eu-central-1", "amazonaws.com"), ("cn-north-1", "amazonaws.com.cn"),
+            ("us-gov-west-1", "amazonaws.com"), ("us-iso-east-1", "c2s.ic.gov"), ("us-isob-east-1", "sc2s.sgov.gov"),
+            ("us-isof-south-1", "csp.hci.ic.gov"), ("eu-isoe-west-1", "cloud.adc-e.uk"),
+        ]
+    )
+    func partitions(region: String, domain: String) throws {
+        let settings = try AWSSettings([:])
+        #expect(try settings.url(of: "s3", in: region, bucket: "b") == HTTPURL("https://b.s3.\(region).\(domain)/"))
+        #expect(try settings.url(of: "sts", in: region) == HTTPURL("https://sts.\(region).\(domain)/"))
+    }
+
     @Test("a profile is read as botocore reads it, with its services")
     func profiles() throws {
         let file = FileManager.default.temporaryDirectory.appendingPathComponent(UUID().uuidString).path
