@@ -70,7 +70,7 @@ struct PostgresChecks {
             _ = try exchanges.run(request, on: connection)
             let table = OutboxSQL.literal(sql.table)
             let isView = try connection.query("SELECT relkind FROM pg_class WHERE oid = \(table)::regclass") == [["v"]]
-            let flaws = flaws(of: table) + (isView ? [] : flaws(inColumnsOf: table))
+            let flaws = flaws(of: table) + openings(of: sql.table) + (isView ? [] : flaws(inColumnsOf: table))
             let answers = try connection.query("SELECT " + flaws.map { $0.test }.joined(separator: ", ")).joined()
             var findings = zip(flaws, answers).filter { $1 == "t" }.map { $0.0.finding }
             if isView { findings.append(check(.unchecked, "is a view, which hides its index, sequence and defaults")) }
@@ -154,6 +154,27 @@ struct PostgresChecks {
                 )
             ),
         ]
+    }
+
+    /// The same for the roles that stand for strangers. Supabase and PostgREST run web requests as `anon` or, after a
+    /// sign-up, as `authenticated`, and Supabase grants both all rights to a new table.
+    private func openings(of table: String) -> [(test: String, finding: Finding)] {
+        ["PUBLIC", "anon", "authenticated"].map { role in
+            let name = "coalesce(rolname, 'public')"
+            let test = """
+                EXISTS (SELECT FROM pg_class c LEFT JOIN pg_roles r ON rolname = '\(role.lowercased())'
+                WHERE c.oid = \(OutboxSQL.literal(table))::regclass AND \(name) = '\(role.lowercased())'
+                AND has_schema_privilege(\(name), relnamespace, 'USAGE')
+                AND (has_any_column_privilege(\(name), c.oid, 'INSERT, UPDATE')
+                    OR has_table_privilege(\(name), c.oid, 'DELETE, TRUNCATE'))
+                AND (NOT relrowsecurity OR rolbypassrls OR pg_has_role(r.oid, relowner, 'USAGE')
+                    OR EXISTS (SELECT FROM pg_policy, unnest(polroles) AS subject
+                        WHERE polrelid = c.oid AND polpermissive AND polcmd <> 'r'
+                        AND CASE WHEN subject = 0 THEN true ELSE pg_has_role(r.oid, subject, 'USAGE') END)))
+                """
+            let problem = "\(role) may write to the table, and whoever writes a row has the rights of the API key"
+            return (test, check(.failed, problem, fix: "REVOKE ALL ON \(table) FROM \(role)"))
+        }
     }
 
     /// The same for what a view does not show.
