@@ -1,9 +1,11 @@
 """Redis clients on a Unix socket. Usage: unix_socket.py VENCEJO"""
 
+import re
 import stat
 
 import redis
 
+from harness.checkout import ROOT
 from harness.nodes import Starter, main
 from harness.processes import halt
 
@@ -31,4 +33,11 @@ def serves(starter):
     assert starter.nodes[0].wait(60) == 0 and not path.exists()
 
 
-main({"serves": (serves, Starter)})
+def has_a_place_under_systemd(_):
+    """The unit makes the rest of the file system read-only. The manual must name the directory that it provides."""
+    unit = dict(re.findall(r"(?m)^(\w+)=(.*)", (ROOT / "deploy/systemd/vencejo@.service").read_text()))
+    assert f"put it in `/run/{unit['RuntimeDirectory']}`" in (ROOT / "docs/redis/connecting.md").read_text()
+    assert unit["RuntimeDirectoryPreserve"] == "yes", "a node that stops would remove the others' sockets"
+
+
+main({test.__name__: (test, Starter) for test in (serves, has_a_place_under_systemd)})
