@@ -61,9 +61,9 @@ package struct MemberMetadata: Equatable, Sendable {
     package var connections: UInt32
     /// The load of the node in percent.
     package var load: UInt8 { didSet { load = min(load, 100) } }
-    /// The version of the newest placement table that the node knows.
+    /// The version of the newest placement table that the node knows, or 0 until it has admitted clients.
     package var placementVersion: UInt64
-    /// The node hands over its leaderships and clients, and accepts no new ones.
+    /// The node accepts no new clients: it hands over its leaderships and clients, or is still starting.
     package var isDraining: Bool
     /// The node does not belong to a cluster yet, and wants to join this one.
     package var isJoining: Bool

@@ -139,7 +139,10 @@ package final class RESPEdge: @unchecked Sendable {
         guard !isStopping else { return nil }
         if isDraining || !broker.knowsCluster {
             metrics.rejectedConnections += 1
-            // Clients retry after LOADING, but not after other errors.
+            // A cluster client takes a closed connection as the sign to ask for the topology and try another node.
+            // That of redis-py would pass LOADING on to the application.
+            guard listener.kind != .cluster else { return nil }
+            // Other clients retry after LOADING, but not after other errors.
             let state = isDraining ? "draining" : "waiting for the state of its cluster"
             stream.write(Array("-LOADING this node is \(state), connect to another one\r\n".utf8))
             stream.flush()

@@ -310,6 +310,12 @@ package struct RESPTopology: Equatable, Sendable {
         package var clusterPort: Int
         package var sentinelPort: Int
         package var isAlive: Bool
+        /// False while the node starts or drains.
+        package var admitsClients = true
+
+        /// Whether clients are told to use the node as a replica or a Sentinel. A master is named as long as it owns
+        /// keys, because no other node could serve them.
+        var isOffered: Bool { isAlive && admitsClients }
 
         package init(id: String, host: String, port: Int, clusterPort: Int, sentinelPort: Int, isAlive: Bool) {
             self.id = id

@@ -27,6 +27,25 @@ struct ListenerRoleTests {
         return RESPTopology(nodes: nodes, me: 0, partitions: partitions, epoch: 9)
     }
 
+    @Test("A replica that admits no clients is not offered, but a master is")
+    func refusingNodes() async throws {
+        let server = try await LocalRESPServer.start(keyPartitions: 1, roles: [.cluster])
+        let client = try RESPClient(server)
+        var topology = ListenerRoleTests.topology(owners: [0])
+        for index in [0, 1] { topology.nodes[index].admitsClients = false }
+        server.node.setTopology(topology)
+        func health() -> [Substring] {
+            client("CLUSTER SHARDS").split(separator: "health ").dropFirst().map { $0.prefix(while: \.isLetter) }
+        }
+        func offered() -> [Int] { (1...3).filter { client("CLUSTER SLOTS").contains("10.0.0.\($0) ") } }
+        #expect(offered() == [1, 3] && health() == ["online", "loading", "online"])
+        #expect(client("CLUSTER NODES").split(separator: "\n").map { $0.contains("fail") } == [false, true, false])
+        topology.nodes[2].isAlive = false
+        server.node.setTopology(topology)
+        #expect(offered() == [1] && health() == ["online", "loading", "failed"])
+        await server.stop()
+    }
+
     @Test("The cluster listener: topology, MOVED, CROSSSLOT, and a slot without an owner")
     func cluster() async throws {
         let server = try await LocalRESPServer.start(keyPartitions: 3, roles: [.cluster])

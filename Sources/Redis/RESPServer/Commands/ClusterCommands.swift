@@ -55,7 +55,7 @@ extension CommandContext {
             .sorted { $0.0.lowerBound < $1.0.lowerBound }
         reply.array(rows.count)
         for (slots, owner) in rows {
-            let nodes = [owner] + topology.replicas(of: owner)
+            let nodes = [owner] + topology.replicas(of: owner).filter { topology.nodes[$0].isOffered }
             reply.array(2 + nodes.count)
             reply.integer(slots.lowerBound)
             reply.integer(slots.upperBound)
@@ -94,7 +94,7 @@ extension CommandContext {
                 reply.bulk("replication-offset")
                 reply.integer(offset(of: node, isMe: index == topology.me))
                 reply.bulk("health")
-                reply.bulk(node.isAlive ? "online" : "failed")
+                reply.bulk(!node.isAlive ? "failed" : index == owner || node.isOffered ? "online" : "loading")
             }
         }
     }
@@ -106,13 +106,14 @@ extension CommandContext {
             let master = topology.master(of: index)
             var flags = index == topology.me ? ["myself"] : []
             flags.append(master == nil ? "master" : "slave")
-            if !node.isAlive { flags.append("fail") }
+            let isUp = topology.owned(by: index).isEmpty ? node.isOffered : node.isAlive
+            if !isUp { flags.append("fail") }
             let epoch = topology.owned(by: index).map { topology.partitions[$0].epoch }.max() ?? topology.epoch
             let slots = topology.slots(ownedBy: index)
                 .map { $0.lowerBound == $0.upperBound ? "\($0.lowerBound)" : "\($0.lowerBound)-\($0.upperBound)" }
             text += "\(node.id) \(node.host):\(node.clusterPort)@\(node.clusterPort + 10000) "
             text += "\(flags.joined(separator: ",")) \(topology.node(master)?.id ?? "-") 0 0 \(epoch) "
-            text += ([node.isAlive ? "connected" : "disconnected"] + slots).joined(separator: " ") + "\n"
+            text += ([isUp ? "connected" : "disconnected"] + slots).joined(separator: " ") + "\n"
         }
         return text
     }

@@ -86,7 +86,7 @@ extension CommandContext {
             rows = [("role", "master"), ("connected_slaves", String(count))]
             for (index, replica) in replicas.enumerated() {
                 var text = "ip=\(replica.node.host),port=\(replica.port)"
-                text += ",state=\(replica.node.isAlive ? "online" : "wait_bgsave")"
+                text += ",state=\(replica.node.isOffered ? "online" : "wait_bgsave")"
                 // Only the owner of the keys knows the positions of the others.
                 if let known = replica.known { text += ",offset=\(known.offset),lag=\(known.lag)" }
                 rows.append(("slave\(index)", text))

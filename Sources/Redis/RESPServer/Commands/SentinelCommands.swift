@@ -82,9 +82,10 @@ extension CommandContext {
     }
 
     private func common(_ name: String, _ node: RESPTopology.Node, port: Int, flags: String) -> [(String, String)] {
-        [
+        let isUp = flags == "master" ? node.isAlive : node.isOffered
+        return [
             ("name", name), ("ip", node.host), ("port", String(port)), ("runid", node.id),
-            ("flags", node.isAlive ? flags : "\(flags),s_down"), ("link-pending-commands", "0"), ("link-refcount", "1"),
+            ("flags", isUp ? flags : "\(flags),s_down"), ("link-pending-commands", "0"), ("link-refcount", "1"),
             ("last-ping-sent", "0"), ("last-ok-ping-reply", "0"), ("last-ping-reply", "0"),
             ("down-after-milliseconds", "1000"),
         ]

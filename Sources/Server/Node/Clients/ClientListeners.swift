@@ -33,8 +33,9 @@ struct ClientListeners: Sendable {
             name: setup.own.id,
             events: backplane.events,
             logger: setup.logger,
-            announce: { [gossip = backplane.gossip] in gossip?.setDraining($0) }
+            announce: { [gossip = backplane.gossip] in gossip?.setListeners($0 ? .draining : .serving) }
         )
+        backplane.gossip?.setListeners(.serving)
         drain.follow(setup.live)
         edgeSettings.followReloads()
         return ClientListeners(drain: drain, gateway: gateway, redisClients: redisClients)

@@ -88,7 +88,7 @@ final class ClusterMembers: MemberView, @unchecked Sendable {
 
     /// Whether the node's last news by gossip were that it drains, or leaves the gossip to exit.
     func isDraining(_ node: NodeID) -> Bool {
-        seen.contains { $0.node == node && ($0.metadata.isDraining || $0.state == .left) }
+        seen.contains { $0.node == node && (ServingState($0.metadata) == .draining || $0.state == .left) }
     }
 
     // MARK: The control group

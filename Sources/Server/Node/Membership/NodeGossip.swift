@@ -32,7 +32,7 @@ final class NodeGossip: @unchecked Sendable {
     private var nextLookup = Instant.zero
     /// The number of client connections of each shard, at the last count.
     private let connections: RankedLock<[Int]>
-    private let isDraining = RankedLock(.registry, false)
+    private let listeners = RankedLock(.registry, ServingState.starting)
     private var currentFaults = GossipFaults()
     /// The node has started without a cluster, and is not yet known to be a member of one.
     private var isNewcomer: Bool
@@ -76,6 +76,7 @@ final class NodeGossip: @unchecked Sendable {
             weight: UInt8(clamping: own.weight),
             version: BuildInfo.version,
             featureLevel: node.members.hasThisNode ? configuration.allowedLevel : 0,
+            isDraining: true,
             isJoining: !node.members.hasThisNode
         )
         let keyring = try node.storage.keyring.map { try GossipKeyring(decoding: $0) } ?? GossipKeyring(configuration)
@@ -154,15 +155,25 @@ final class NodeGossip: @unchecked Sendable {
         await gossip.stop()
     }
 
-    /// Announces whether this node is draining. Other nodes redirect no clients to a draining node.
-    func setDraining(_ draining: Bool) { isDraining.withLock { $0 = draining } }
+    /// Announces whether this node's listeners admit clients. Other nodes send clients only to a node that does.
+    func setListeners(_ state: ServingState) { listeners.withLock { $0 = state } }
+
+    /// Open listeners refuse clients until the node knows the state of its cluster.
+    private var servingState: ServingState {
+        let state = listeners.withLock { $0 }
+        return state == .serving && !runtimes[0].broker.knowsCluster ? .starting : state
+    }
 
     // MARK: Membership updates
 
     private func tick(_ now: Instant) {
         guard now - checkedAt >= NodeGossip.interval else { return }
         let members = gossip.members
-        if runtimes[0].broker.isAsleep, now - checkedAt < NodeGossip.sleepInterval, members == checked { return }
+        if runtimes[0].broker.isAsleep, now - checkedAt < NodeGossip.sleepInterval, members == checked,
+            servingState == ServingState(gossip.node.me.metadata)
+        {
+            return
+        }
         (checkedAt, checked) = (now, members)
         if isNewcomer { checkDefaults(beside: members) }
         node.members.see(members)
@@ -244,8 +255,7 @@ final class NodeGossip: @unchecked Sendable {
         var metadata = gossip.node.me.metadata
         metadata.connections = UInt32(clamping: count)
         metadata.load = UInt8(clamping: count * 100 / max(1, limit))
-        metadata.placementVersion = runtimes[0].broker.placement?.version ?? 0
-        metadata.isDraining = isDraining.withLock { $0 }
+        servingState.write(to: &metadata, placementVersion: runtimes[0].broker.placement?.version ?? 0)
         // Once admitted, the node never asks to join again in this process. If it is removed from the cluster, it must
         // not be admitted again by itself.
         if metadata.isJoining, node.members.hasThisNode {

@@ -168,8 +168,8 @@ final class NodeRESPServer: Sendable {
 
     // MARK: Topology
 
-    /// Takes the members of the cluster, their addresses from gossip, and which of them are reachable. Called a few
-    /// times a second.
+    /// Takes the members of the cluster, their addresses from gossip, and which of them are reachable and admit
+    /// clients. Called a few times a second.
     ///
     /// A member that gossip does not know keeps its last address, or gets the one in the node's file. If neither
     /// exists, the member is not listed.
@@ -184,7 +184,10 @@ final class NodeRESPServer: Sendable {
         let topology = state.withLock { state -> RESPTopology in
             state.isStandby = isStandby
             if state.cluster?.id != cluster { state.cluster = cluster.map { ($0, $0.description) } }
-            let own = state.members.filter { $0.id == me }
+            var own = state.members.filter { $0.id == me }
+            // Whoever can ask this node has been admitted, so it is not starting.
+            let isDraining = seen.contains { $0.node == me && ServingState($0.metadata) == .draining }
+            for index in own.indices { own[index].state = isDraining ? .draining : .serving }
             let others = members.filter { $0.id != me }.compactMap { member -> RESPMember? in
                 let known =
                     seen.first { $0.node == member.id }.map { RESPMember($0.metadata) }
@@ -223,8 +226,15 @@ final class NodeRESPServer: Sendable {
 
     private func describe(_ state: State) -> RESPTopology {
         func index(_ node: NodeID) -> Int? { state.members.firstIndex { $0.id == node } }
+        // Cluster clients replace their addresses with those that they are given. One that connects while the cluster
+        // starts must learn a second address, or it would not survive a failure of the first.
+        let offersStarting = state.members.count { $0.isAlive && $0.state == .serving } < 2
         var topology = RESPTopology(
-            nodes: state.members.map { $0.announced(by: configuration.resp.announce) },
+            nodes: state.members.map { member in
+                var node = member.announced(by: configuration.resp.announce)
+                node.admitsClients = member.state == .serving || member.state == .starting && offersStarting
+                return node
+            },
             me: index(me) ?? 0,
             partitions: state.owners.partitions.map { row in
                 RESPTopology.KeyPartition(
@@ -250,6 +260,7 @@ private struct RESPMember {
     var clusterPort: Int
     var sentinelPort: Int
     var isAlive = true
+    var state = ServingState.serving
 
     init(_ node: ClusterConfiguration.Node, _ id: NodeID) {
         self.id = id
@@ -267,6 +278,7 @@ private struct RESPMember {
         port = Int(metadata.respPort)
         clusterPort = Int(metadata.clusterPort)
         sentinelPort = Int(metadata.sentinelPort)
+        state = ServingState(metadata)
     }
 
     /// The node as every reply names it.

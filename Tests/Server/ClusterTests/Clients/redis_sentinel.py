@@ -26,7 +26,10 @@ def check(isGood, what):
 
 
 host, port = sentinel.discover_master("mymaster")
-replicas = sentinel.discover_slaves("mymaster")
+# A node is offered once gossip has told the others that it admits clients.
+deadline = time.monotonic() + 30
+while len(replicas := sentinel.discover_slaves("mymaster")) < 2 and time.monotonic() < deadline:
+    time.sleep(0.05)
 check(len(replicas) == 2 and (host, port) not in replicas, f"replicas {replicas} of {port}")
 try:
     sentinel.discover_master("nobody")

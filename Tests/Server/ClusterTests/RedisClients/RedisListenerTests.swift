@@ -18,6 +18,15 @@ extension RealProcesses {
         }
 
         @Test(
+            "a client that reads from replicas sees no failure while one is drained and restarted",
+            .enabled(if: Python.hasRedis, "needs Python with redis; see VENCEJO_PYTHON")
+        )
+        func replicaReads() async throws {
+            let result = try await Python.run("Redis/replica_reads.py", [try Executable.vencejo()])
+            #expect(result.exit == .code(0), "\(result.lines)")
+        }
+
+        @Test(
             "a Unix socket has the operator's mode and the ports' users, and survives a crash",
             .enabled(if: Python.hasRedis, "needs Python with redis; see VENCEJO_PYTHON")
         )

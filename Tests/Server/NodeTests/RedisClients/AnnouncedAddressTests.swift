@@ -1,8 +1,8 @@
-import Broker
 import Primitives
 import RESPServer
 import Testing
 
+@testable import Broker
 @testable import Node
 @testable import SWIM
 
@@ -38,6 +38,27 @@ import Testing
             let nodes = node.respServer.node.topology?.nodes ?? []
             let addresses = nodes.map { "\($0.host) \($0.port) \($0.clusterPort) \($0.sentinelPort)" }
             #expect(addresses == ["127.0.0.1 6001 0 0", "outside 6379 7002 26002", "inside 6379 7379 26379"])
+        }
+    }
+
+    @Test("a node that drains is not offered, nor one that starts, unless clients would know only one address")
+    func servingStates() async throws {
+        let cases: [(states: [ServingState], offered: [Bool])] = [
+            ([.serving, .starting], [true, true, false]), ([.draining, .serving], [true, false, true]),
+            ([.starting, .draining], [true, true, false]),
+        ]
+        let members = [2, 3].map {
+            ClusterNode(id: NodeID($0), name: "n\($0)", host: "h", meshPort: 1, zone: "", weight: 1)
+        }
+        let peers = members.map { BrokerStatus.Peer(id: $0.id, isUp: true, isSuspected: false) }
+        try await NodeScene().run { node in
+            for (states, offered) in cases {
+                var seen = [try NodeScene.member(2), try NodeScene.member(3)]
+                for index in seen.indices { states[index].write(to: &seen[index].metadata, placementVersion: 5) }
+                #expect(seen.map { ServingState($0.metadata) } == states)
+                node.respServer.observe(members, seen: seen, peers: peers)
+                #expect(node.respServer.node.topology?.nodes.map(\.admitsClients) == offered)
+            }
         }
     }
 
