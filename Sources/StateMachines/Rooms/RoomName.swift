@@ -22,17 +22,12 @@ import Primitives
     package var slot: UInt32 { bytes.withUnsafeBytes { HashSlot.slot(of: $0) } }
 
     @usableFromInline package static func == (a: RoomName, b: RoomName) -> Bool {
-        a.bytes.withUnsafeBytes { left in
-            b.bytes.withUnsafeBytes { right in left.count == right.count && isEqual(left, right) }
-        }
-    }
-
-    func equals(_ other: UnsafeRawBufferPointer) -> Bool {
-        bytes.withUnsafeBytes { $0.count == other.count && RoomName.isEqual($0, other) }
+        a.bytes.withUnsafeBytes { left in b.bytes.withUnsafeBytes { isEqual(left, $0) } }
     }
 
     /// Compares eight bytes at a time, because names are looked up several times per message.
-    private static func isEqual(_ a: UnsafeRawBufferPointer, _ b: UnsafeRawBufferPointer) -> Bool {
+    static func isEqual(_ a: UnsafeRawBufferPointer, _ b: UnsafeRawBufferPointer) -> Bool {
+        guard a.count == b.count else { return false }
         var index = 0
         while index + 8 <= a.count {
             let left = a.loadUnaligned(fromByteOffset: index, as: UInt64.self)

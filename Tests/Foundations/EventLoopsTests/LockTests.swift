@@ -2,6 +2,7 @@ import EventLoops
 import Glibc
 import Locks
 import Primitives
+import TestKit
 import Testing
 
 @Suite struct LockTests {

@@ -402,7 +402,7 @@ private func newPartition(
                 guard random.chance(1, in: 20) else { continue }
                 try partition.entry { $0.housekeeping() }
                 var all = partition.state
-                for slot in all.rooms.indices { all.expire(slot) }
+                for slot in all.rooms.occupied { all.expire(slot) }
                 #expect(all.encodeSnapshot() == partition.state.encodeSnapshot())
                 let starts = partition.state.rooms.compactMap(\.logStart)
                 #expect(partition.state.logFloor == min(starts.min() ?? .max, partition.state.applied + 1))

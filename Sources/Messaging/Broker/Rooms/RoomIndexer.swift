@@ -16,10 +16,16 @@ final class RoomIndexer {
 
     init(_ owner: RoomOwner) { self.owner = owner }
 
+    /// A rebuild keeps a record for each room whose index is incomplete.
+    private var turns: LargePartitionTurns {
+        LargePartitionTurns(of: owner.replica, owner.context) { $0.roomOwner?.indexer.isBusy ?? false }
+    }
+
     func proceed() {
         guard !isBusy, !owner.withState({ $0.hasIndex }), owner.now >= notBefore else { return }
         let replica = owner.replica
-        guard !replica.isFaulty, !replica.isRemoved, let wanted = owner.state.entriesToIndex() else { return }
+        guard !replica.isFaulty, !replica.isRemoved, !turns.mustWait, let wanted = owner.state.entriesToIndex()
+        else { return }
         isBusy = true
         owner.context.read(replica, from: wanted.lowerBound, upTo: wanted.upperBound, maxBytes: 512 << 10) {
             [self] entries in
@@ -48,10 +54,14 @@ final class RoomIndexer {
             }
             isBusy = false
             if owner.withState({ $0.hasIndex }) { replica.saver.noteIndexRebuilt() } else { proceed() }
+            if !isBusy { turns.pass() }
             return units
         }
     }
 
     /// Reads of histories scan the log in the meantime, and report the damage if it affects them.
-    private func postpone() { (isBusy, notBefore) = (false, owner.now + .seconds(60)) }
+    private func postpone() {
+        (isBusy, notBefore) = (false, owner.now + .seconds(60))
+        turns.pass()
+    }
 }

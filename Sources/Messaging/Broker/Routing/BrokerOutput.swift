@@ -135,7 +135,7 @@ package indirect enum SnapshotState: Sendable {
     /// Hands the encoded state over, piece by piece.
     package func encode(_ take: ([UInt8]) -> Void) {
         switch self {
-        case .rooms(let state): take(state.encodeSnapshot(withIndex: state.savesIndex))
+        case .rooms(let state): state.encodeSnapshot(withIndex: state.savesIndex, take)
         case .keys(let state): state.encodeSnapshot(take)
         }
     }

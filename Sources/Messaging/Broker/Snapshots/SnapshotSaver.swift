@@ -45,6 +45,9 @@ final class SnapshotSaver {
     private var indexSpacing: Int { 16 * max(0, indexBytes - 4096) }
     private var savesIndex: Bool { !context.hasOldLevel }
 
+    /// Rooms that change while their snapshot waits for the disk are in memory twice.
+    private var turns: LargePartitionTurns { LargePartitionTurns(of: replica, context) { $0.saver.isSaving } }
+
     private var keyBytes: Int? { replica.keyOwner?.withState { $0.keyspace.keyBytes } }
     /// A snapshot of rooms contains their tables, their scheduled and folded messages, and their idempotency keys.
     private var roomBytes: Int {
@@ -116,11 +119,8 @@ final class SnapshotSaver {
             if isSaving { return }
         }
         let behind = applied - min(applied, lastIndex)
-        if behind > 0, context.now - savedAt >= context.settings.cleanup, mayDrop {
-            isSavedToDrop = true
-            return save()
-        }
-        if behind > 0, isReplayLong || relievesFullDisk || isIndexDue { return save() }
+        if behind > 0, context.now - savedAt >= context.settings.cleanup, mayDrop { return saveInTurn(toDrop: true) }
+        if behind > 0, isReplayLong || relievesFullDisk || isIndexDue { return saveInTurn() }
         guard behind > 0, behind >= context.settings.snapshotEntries || bytesSince >= context.settings.snapshotBytes
         else { return }
         // A snapshot contains all keys, so it waits until the log has grown by the size of the keys at the last
@@ -130,6 +130,12 @@ final class SnapshotSaver {
             return
         }
         guard bytesSince >= roomBytes / 2 + indexSpacing else { return }
+        saveInTurn()
+    }
+
+    private func saveInTurn(toDrop: Bool = false) {
+        guard !turns.mustWait else { return }
+        isSavedToDrop = toDrop
         save()
     }
 
@@ -189,7 +195,7 @@ final class SnapshotSaver {
         replica.roomOwner?.withState { rooms in
             savedFloor = rooms.logFloor
             savedBelowFloor = rooms.bytesBelowFloor
-            // While another thread encodes the state, the next entry has to copy its lists.
+            // While another thread encodes the state, entries have to copy the parts that they change.
             context.hub.budget.spend((rooms.roomCount + rooms.scheduledCount) / 8, on: .cleanup)
         }
         if case .rooms(var rooms) = state {
@@ -209,6 +215,7 @@ final class SnapshotSaver {
     func saved(_ index: LogIndex, bytes: Int?) {
         assert(isSaving, "storage saved a snapshot that it was not given")
         isSaving = false
+        turns.pass()
         defer { isSavedToDrop = false }
         guard let bytes else {
             // Counts half of the bytes again, so that the next attempt comes soon, but not immediately.

@@ -51,10 +51,12 @@ extension StateTally {
             _ count: (PartitionState.Room) -> Int,
             _ describe: (PartitionState.Room, inout ByteWriter) -> Void
         ) {
-            for room in state.rooms where room.epoch != 0 {
+            for slot in state.rooms.occupied {
+                let room = state.rooms[slot]
                 add(count(room)) { writer in
-                    writer.writeBytes(room.name.bytes)
+                    writer.writeBytes(state.roomIndex.name(of: slot).bytes)
                     describe(room, &writer)
+                    if kind == .messages { state.folds[slot]?.encode(into: &writer, format: state.format) }
                 }
             }
         }
@@ -68,9 +70,6 @@ extension StateTally {
             eachRoom({ Int($0.next - $0.first) }) { room, writer in
                 for number in [room.first, room.bytes, room.lastTime] + room.anchors.map(\.index) {
                     writer.writeVarint(number)
-                }
-                if let slot = state.roomIndex[room.name] {
-                    state.folds[slot]?.encode(into: &writer, format: state.format)
                 }
             }
         case .deduplication: eachRoom(\.producers.count) { $0.producers.encode(into: &$1, withUsers: true) }

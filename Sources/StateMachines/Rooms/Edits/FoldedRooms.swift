@@ -122,10 +122,10 @@ struct FoldedRooms: Sendable {
 
     init() {}
 
-    init(from reader: inout ByteReader, of all: [PartitionState.Room], format: UInt8) throws(DecodeError) {
+    init(from reader: inout ByteReader, of all: SlotMap<PartitionState.Room>, format: UInt8) throws(DecodeError) {
         for _ in 0..<(try reader.readCount(limit: all.count, "folded rooms")) {
             let slot = try reader.readCount(limit: all.count, "folded room")
-            guard slot < all.count, all[slot].epoch != 0 else { throw .malformed("folded room") }
+            guard all.isOccupied(slot) else { throw .malformed("folded room") }
             let room = try FoldedRoom(from: &reader, next: all[slot].next, format: format)
             change(slot) { $0 = room }
         }

@@ -82,10 +82,10 @@ extension PartitionState {
     }
 
     /// Gives a room the policy of a new table of namespaces.
-    mutating func setPolicy(_ policy: NamespacePolicy, of slot: Int) {
+    mutating func setPolicy(_ policy: SharedPolicy, of slot: Int) {
         let wasEditable = rooms[slot].policy.edits != nil
-        rooms[slot].policy = policy
-        guard wasEditable != (policy.edits != nil) else { return }
+        rooms[slot].sharedPolicy = policy
+        guard wasEditable != (policy.value.edits != nil) else { return }
         if wasEditable { folds.remove(slot) } else { reopenFold(of: slot) }
     }
 

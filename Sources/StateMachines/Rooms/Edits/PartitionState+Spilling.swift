@@ -80,12 +80,17 @@ extension PartitionState {
     /// Returns the records that free about `bytes` of memory.
     package func evictions(bytes: Int, at time: Timestamp) -> [SpillRecord] {
         folds.evictable(bytes: bytes, at: time).map { slot, messages in
-            SpillRecord(room: rooms[slot].name, epoch: rooms[slot].epoch, purpose: .eviction, messages: messages)
+            SpillRecord(
+                room: roomIndex.name(of: slot),
+                epoch: rooms[slot].epoch,
+                purpose: .eviction,
+                messages: messages
+            )
         }
     }
 
     /// A room that needs a `FoldReplay`.
-    package var incompletelyFoldedRoom: RoomName? { folds.firstIncomplete.map { rooms[$0].name } }
+    package var incompletelyFoldedRoom: RoomName? { folds.firstIncomplete.map { roomIndex.name(of: $0) } }
 
     package func unfoldedOffsets(of room: RoomName) -> Range<UInt64>? {
         roomIndex[room].flatMap { folds[$0]?.unfolded }

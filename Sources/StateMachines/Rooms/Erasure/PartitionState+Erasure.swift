@@ -109,11 +109,11 @@ extension PartitionState {
     /// Takes a message with an origin that is about to be appended.
     @inline(never)
     mutating func noteOrigin(of body: ArraySlice<UInt8>, in slot: Int) {
-        guard !roomsWithCopies.contains(rooms[slot].name), MessageBody.origin(of: body)?.isOfCopy == true else {
+        guard !roomsWithCopies.contains(roomIndex.name(of: slot)), MessageBody.origin(of: body)?.isOfCopy == true else {
             return
         }
         adopt(PartitionFormat.origin)
-        roomsWithCopies.insert(rooms[slot].name)
+        roomsWithCopies.insert(roomIndex.name(of: slot).compacted())
     }
 
     /// The offsets at which this state has, or had, the messages that a later record names.

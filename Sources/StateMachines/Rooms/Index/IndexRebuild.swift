@@ -22,9 +22,10 @@ struct IndexRebuild: Sendable {
 
     init(_ state: PartitionState) {
         last = state.applied
-        for room in state.rooms {
+        for slot in state.rooms.occupied {
+            let room = state.rooms[slot]
             guard let start = room.firstInPlace, start.offset < room.firstIndexed else { continue }
-            gaps[room.name] = Gap(start: start, end: room.firstIndexed)
+            gaps[state.roomIndex.name(of: slot)] = Gap(start: start, end: room.firstIndexed)
             if start.index < next { (next, clock) = (start.index, start.timestamp) }
         }
     }

@@ -2,9 +2,50 @@ import DequeModule
 import Primitives
 
 /// The log entry of each of a room's newest messages. Messages are numbered from 0, oldest first.
-///
-/// A message takes one to three bytes: the distance from the entry of the one before it, as a varint.
 struct MessageIndex: Sendable {
+    /// The entry of the only message, which needs no allocation. Otherwise 0.
+    private var only: LogIndex = 0
+    @Sparse private var several: EntrySteps
+
+    init() {}
+
+    var count: Int { only == 0 ? $several?.count ?? 0 : 1 }
+
+    mutating func append(_ entry: LogIndex) {
+        if count == 0, entry != 0 { return only = entry }
+        if only != 0 { several.append(exchange(&only, with: 0)) }
+        several.append(entry)
+    }
+
+    /// Forgets older messages, as far as they fill whole chunks.
+    mutating func keepLast(_ number: Int) {
+        if number == 0 { self = MessageIndex() } else if count > number { several.keepLast(number) }
+    }
+
+    func entries(of messages: Range<Int>) -> [LogIndex] {
+        precondition(messages.lowerBound >= 0 && messages.upperBound <= count, "the messages are in the index")
+        return only == 0 ? several.entries(of: messages) : messages.map { _ in only }
+    }
+
+    // MARK: Snapshots
+
+    /// The approximate size of the encoding.
+    var encodedBytes: Int { $several?.encodedBytes ?? 5 }
+
+    func encode(into writer: inout ByteWriter) {
+        var all = several
+        if only != 0 { all.append(only) }
+        all.encode(into: &writer)
+    }
+
+    init(from reader: inout ByteReader) throws(DecodeError) {
+        let all = try EntrySteps(from: &reader)
+        if all.count == 1 { append(all.last) } else { several = all }
+    }
+}
+
+/// A list of log entries. Each takes one to three bytes: its distance from the one before it, as a varint.
+private struct EntrySteps: SparseValue, Sendable {
     private struct Chunk {
         /// The entry of the first message.
         var first: LogIndex = 0
@@ -28,13 +69,16 @@ struct MessageIndex: Sendable {
     private var full: Deque<Chunk> = []
     /// Has at least one message, unless the index is empty.
     private var newest = Chunk()
-    private var last: LogIndex = 0
+    private(set) var last: LogIndex = 0
     private(set) var count = 0
 
     init() {}
 
+    static var blank: EntrySteps { EntrySteps() }
+    var isBlank: Bool { count == 0 }
+
     mutating func append(_ entry: LogIndex) {
-        if count % MessageIndex.chunkSize == 0 {
+        if count % Self.chunkSize == 0 {
             beginChunk(at: entry)
         } else {
             var step = entry &- last
@@ -56,22 +100,19 @@ struct MessageIndex: Sendable {
         newest.steps.removeAll(keepingCapacity: true)
     }
 
-    /// Forgets older messages, as far as they fill whole chunks.
     mutating func keepLast(_ number: Int) {
-        guard number > 0 else { return self = MessageIndex() }
-        while !full.isEmpty, count - MessageIndex.chunkSize >= number {
+        while !full.isEmpty, count - Self.chunkSize >= number {
             full.removeFirst()
-            count -= MessageIndex.chunkSize
+            count -= Self.chunkSize
         }
     }
 
     func entries(of messages: Range<Int>) -> [LogIndex] {
-        precondition(messages.lowerBound >= 0 && messages.upperBound <= count, "the messages are in the index")
         var entries: [LogIndex] = []
         entries.reserveCapacity(messages.count)
-        var number = messages.lowerBound - messages.lowerBound % MessageIndex.chunkSize
+        var number = messages.lowerBound - messages.lowerBound % Self.chunkSize
         while number < messages.upperBound {
-            let row = number / MessageIndex.chunkSize
+            let row = number / Self.chunkSize
             (row < full.count ? full[row] : newest).visit { entry in
                 if messages.contains(number) { entries.append(entry) }
                 number += 1
@@ -80,9 +121,6 @@ struct MessageIndex: Sendable {
         return entries
     }
 
-    // MARK: Snapshots
-
-    /// The approximate size of the encoding.
     var encodedBytes: Int { full.reduce(5 + newest.steps.count) { $0 + 5 + $1.steps.count } }
 
     func encode(into writer: inout ByteWriter) {
@@ -99,8 +137,8 @@ struct MessageIndex: Sendable {
         while count < total {
             if count > 0 { full.append(newest) }
             newest.first = try reader.readVarint()
-            newest.steps = try reader.readBytes(limit: 10 * MessageIndex.chunkSize, "index chunk")
-            let end = min(total, count + MessageIndex.chunkSize)
+            newest.steps = try reader.readBytes(limit: 10 * Self.chunkSize, "index chunk")
+            let end = min(total, count + Self.chunkSize)
             let chunk = newest
             chunk.visit { (last, count) = ($0, count + 1) }
             guard count == end, newest.steps.last ?? 0 < 0x80 else { throw .malformed("index chunk") }

@@ -52,7 +52,7 @@ extension PartitionState {
 
     /// Forgets an index that does not match the log.
     package mutating func discardIndex() {
-        for slot in rooms.indices { rooms[slot].index = MessageIndex() }
+        for slot in rooms.occupied { rooms[slot].index = MessageIndex() }
         indexing = Indexing(isComplete: rooms.allSatisfy(\.isIndexed))
     }
 
@@ -64,14 +64,17 @@ extension PartitionState {
 
     private static var indexFormat: UInt8 { 1 }
 
-    func encodeIndex(into writer: inout ByteWriter) {
+    func encodeIndex(into writer: inout ByteWriter, wrote: (inout ByteWriter) -> Void) {
         writer.write(PartitionState.indexFormat)
         writer.writeVarint(UInt64(indexing.clocks.count))
         for (entry, clock) in indexing.clocks.sorted(by: { $0.key < $1.key }) {
             writer.writeVarint(entry)
             writer.writeVarint(clock)
         }
-        for slot in rooms.indices where rooms[slot].epoch != 0 { rooms[slot].index.encode(into: &writer) }
+        for slot in rooms.occupied {
+            rooms[slot].index.encode(into: &writer)
+            wrote(&writer)
+        }
     }
 
     /// Reads the rest of a snapshot. An index that is missing or cannot be decoded has to be rebuilt.
@@ -82,7 +85,7 @@ extension PartitionState {
                 let entry = try reader.readVarint()
                 indexing.clocks[entry] = try reader.readVarint()
             }
-            for slot in rooms.indices where rooms[slot].epoch != 0 {
+            for slot in rooms.occupied {
                 rooms[slot].index = try MessageIndex(from: &reader)
                 guard rooms[slot].index.count < rooms[slot].next else { throw .malformed("indexed messages") }
             }

@@ -101,7 +101,7 @@ extension PartitionState {
             if due < .max { keyExpiries.set(slot, to: due) } else { keyExpiries.remove(slot) }
             for (key, offset) in rows {
                 let terms = TableTerms([.unchanged(key, offset: offset)])
-                commands.append(PublishCommand(rooms[slot].name, MessageBody(removing: key), terms))
+                commands.append(PublishCommand(roomIndex.name(of: slot), MessageBody(removing: key), terms))
             }
         }
         return commands
@@ -113,7 +113,7 @@ extension PartitionState {
         let all = tables.all
         writer.writeVarint(UInt64(all.count))
         for (slot, table) in all {
-            writer.writeBytes(rooms[slot].name.bytes)
+            writer.writeBytes(roomIndex.name(of: slot).bytes)
             table.encode(into: &writer)
         }
     }

@@ -55,13 +55,14 @@ package struct LogScan: Sendable {
 
     /// Returns nil if the room has no messages in the log.
     init?(
-        _ room: PartitionState.Room,
+        _ slot: Int,
         of state: PartitionState,
         from: UInt64,
         horizon: Timestamp,
         limit: Int,
         maxBytes: Int
     ) {
+        let (room, name) = (state.rooms[slot], state.roomIndex.name(of: slot))
         let anchors = room.anchors
         var low = 0
         var high = anchors.count
@@ -98,7 +99,7 @@ package struct LogScan: Sendable {
             }
         }
         guard let first = legs.popFirst() else { return nil }
-        self.room = room.name
+        self.room = name
         epoch = room.epoch
         self.from = from
         self.horizon = horizon
@@ -107,7 +108,7 @@ package struct LogScan: Sendable {
         self.maxBytes = maxBytes
         self.legs = legs
         copy = state.copy
-        erased = state.erased(in: room.name)
+        erased = state.erased(in: name)
         erasureCount = state.erasures.count
         leg = first
         index = first.index

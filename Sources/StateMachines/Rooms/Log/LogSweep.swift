@@ -98,9 +98,9 @@ package struct LogSweep: Sendable {
         in state: PartitionState
     ) {
         guard let slot = state.roomIndex[command.room] else { return }
-        let room = state.rooms[slot]
+        let (room, name) = (state.rooms[slot], state.roomIndex.name(of: slot))
         var count: Count
-        if let known = counts[room.name], known.epoch == room.epoch {
+        if let known = counts[name], known.epoch == room.epoch {
             count = known
         } else {
             // Messages before the room's first anchor have expired.
@@ -108,10 +108,10 @@ package struct LogSweep: Sendable {
             count = Count(epoch: room.epoch, offset: anchor.offset, bytesBefore: anchor.bytesBefore)
         }
         let publication = Publication(offset: count.offset, timestamp: clock, body: command.body)
-        keep(publication, bytesBefore: count.bytesBefore, in: room, state.erased(in: room.name))
+        keep(publication, bytesBefore: count.bytesBefore, in: room, named: name, state.erased(in: name))
         count.offset += 1
         count.bytesBefore += UInt64(command.body.count)
-        counts[room.name] = count
+        counts[name] = count
     }
 
     private mutating func visit(
@@ -133,7 +133,7 @@ package struct LogSweep: Sendable {
         var bytesBefore = anchor.bytesBefore - UInt64(beforeAnchor)
         let erased = state.erased(in: name)
         for publication in run.publications {
-            keep(publication, bytesBefore: bytesBefore, in: room, erased)
+            keep(publication, bytesBefore: bytesBefore, in: room, named: name, erased)
             bytesBefore += UInt64(publication.body.count)
         }
     }
@@ -152,6 +152,7 @@ package struct LogSweep: Sendable {
         _ original: Publication,
         bytesBefore: UInt64,
         in room: PartitionState.Room,
+        named name: RoomName,
         _ erased: ErasedMessages?
     ) {
         guard original.offset >= room.first else { return }
@@ -160,10 +161,10 @@ package struct LogSweep: Sendable {
         if publication.timestamp < room.horizon(at: time), !room.isHeld {
             // If a cursor's hold ends during the sweep, keep collecting. Otherwise there would be a hole after the
             // messages that were already collected for it.
-            guard found[room.name]?.runs.last?.publications.last?.offset == publication.offset - 1 else { return }
+            guard found[name]?.runs.last?.publications.last?.offset == publication.offset - 1 else { return }
         }
         bytes += publication.body.count + 16
-        var list = found.removeValue(forKey: room.name) ?? Found(epoch: room.epoch)
+        var list = found.removeValue(forKey: name) ?? Found(epoch: room.epoch)
         // The room was deleted and recreated during the sweep.
         if list.epoch != room.epoch { list = Found(epoch: room.epoch) }
         // Retention removes whole runs. If those of a held room were merged, expired messages would be visible again.
@@ -173,10 +174,10 @@ package struct LogSweep: Sendable {
         {
             list.runs[last].publications.append(publication)
         } else {
-            bytes += room.name.count + 32
+            bytes += name.count + 32
             list.runs.append(MovedRoom.Run(bytesBefore: bytesBefore, publications: [publication]))
         }
-        found[room.name] = list
+        found[name] = list
     }
 
     /// Returns the messages that were collected since the last call, as readers get them. Use it instead of `write`.
@@ -200,17 +201,17 @@ package struct LogSweep: Sendable {
     package func write(into batch: inout RoomEntryWriter, _ state: PartitionState) {
         var moved: [MovedRoom] = []
         for slot in state.logStarts.slots(upTo: index - 1, limit: .max) {
-            let room = state.rooms[slot]
+            let (room, name) = (state.rooms[slot], state.roomIndex.name(of: slot))
             var rest: MovedRoom.Rest?
             if let anchor = room.firstInPlace, anchor.index < index {
-                if let count = counts[room.name], count.epoch == room.epoch {
+                if let count = counts[name], count.epoch == room.epoch {
                     rest = MovedRoom.Rest(offset: count.offset, bytesBefore: count.bytesBefore)
                 } else {
                     rest = MovedRoom.Rest(offset: anchor.offset, bytesBefore: anchor.bytesBefore)
                 }
             }
-            let list = found[room.name].flatMap { $0.epoch == room.epoch ? $0.runs : nil }
-            moved.append(MovedRoom(room: room.name, epoch: room.epoch, runs: list ?? [], rest: rest))
+            let list = found[name].flatMap { $0.epoch == room.epoch ? $0.runs : nil }
+            moved.append(MovedRoom(room: name, epoch: room.epoch, runs: list ?? [], rest: rest))
         }
         for record in relocations { batch.spill(record) }
         batch.move(moved, upTo: index, clock: clock)

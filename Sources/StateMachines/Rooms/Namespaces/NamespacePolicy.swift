@@ -134,7 +134,7 @@ package struct NamespaceTable: Equatable, Sendable {
 
     package func priority(of room: RoomName) -> RoomPriority { policies[row(of: room)].priority }
 
-    private func row(of room: RoomName) -> Int { index.longestMatch(of: room.bytes) ?? policies.count - 1 }
+    func row(of room: RoomName) -> Int { index.longestMatch(of: room.bytes) ?? policies.count - 1 }
 
     package var hasEditableRooms: Bool { policies.contains { $0.edits != nil } }
     package var hasPlainChannels: Bool { policies.contains { !$0.storesRedisPublishes } }

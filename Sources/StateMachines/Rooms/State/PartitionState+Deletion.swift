@@ -39,7 +39,7 @@ extension PartitionState {
             let slot = try reader.readVarint()
             guard slot < rooms.count else { throw .malformed("slot of a room") }
             // The room may have been deleted in the meantime.
-            if rooms[Int(slot)].epoch != 0 { expire(Int(slot)) }
+            if rooms.isOccupied(Int(slot)) { expire(Int(slot)) }
         }
         finishExpiry()
     }
@@ -53,7 +53,7 @@ extension PartitionState {
     /// Up to `limit` rooms that have been empty since `time`.
     package func vacantRooms(since time: Timestamp, limit: Int) -> [RoomName] {
         guard let first = vacancies.first, first.key <= time else { return [] }
-        return vacancies.slots(upTo: time, limit: limit).map { rooms[$0].name }
+        return vacancies.slots(upTo: time, limit: limit).map { roomIndex.name(of: $0) }
     }
 
     /// Up to `limit` rooms whose whole content has expired at `time`, although no entry has removed it yet.
@@ -62,7 +62,7 @@ extension PartitionState {
         return expiries.slots(upTo: time, limit: limit).compactMap { slot in
             let room = rooms[slot]
             let hasExpired = room.lastTime < room.horizon(at: time) && room.producers.hasExpired(at: time, limits)
-            return hasExpired && !room.hasTable && room.stream?.keepsRoom != true ? room.name : nil
+            return hasExpired && !room.hasTable && room.stream?.keepsRoom != true ? roomIndex.name(of: slot) : nil
         }
     }
 
@@ -112,7 +112,8 @@ extension PartitionState {
     private mutating func delete(_ slot: Int) -> Bool {
         expire(slot)
         guard rooms[slot].isEmpty else { return false }
-        if rooms[slot].creator != .unknown, schedule.hasMessages(for: rooms[slot].name) {
+        let name = roomIndex.name(of: slot)
+        if rooms[slot].creator != .unknown, schedule.hasMessages(for: name) {
             vacancies.remove(slot)
             return false
         }
@@ -123,15 +124,14 @@ extension PartitionState {
             return false
         }
         assert(rooms[slot].anchors.isEmpty, "a deleted room needs no part of the log")
-        let name = rooms[slot].name
-        roomIndex[name] = nil
+        roomIndex.remove(slot)
         erasures.roomWasDeleted(name)
         countRooms(of: rooms[slot].creator, by: -1)
         expiries.remove(slot)
         logStarts.remove(slot)
         vacancies.remove(slot)
         tails.removeAll(of: slot)
-        rooms[slot] = .free
+        rooms.remove(slot)
         freeSlots.append(Int32(slot))
         return true
     }

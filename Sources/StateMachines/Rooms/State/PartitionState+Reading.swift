@@ -31,7 +31,7 @@ extension PartitionState {
             }
             return .publications(result)
         }
-        let scan = LogScan(rooms[slot], of: self, from: from, horizon: horizon, limit: limit, maxBytes: maxBytes)
+        let scan = LogScan(slot, of: self, from: from, horizon: horizon, limit: limit, maxBytes: maxBytes)
         return scan.map { TailRead.log($0) } ?? .publications([])
     }
 

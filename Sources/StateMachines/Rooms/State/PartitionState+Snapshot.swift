@@ -30,8 +30,24 @@ extension PartitionState {
     ///
     /// - Parameter withIndex: appends the index by room, which requires feature level 5 and differs between replicas.
     package func encodeSnapshot(withIndex: Bool = false) -> [UInt8] {
+        var writer = ByteWriter(capacity: 64 + roomCount * 96 + tableBytes + tableBytes / 4 + idempotencyBytes / 2)
+        encode(withIndex: withIndex, into: &writer) { _ in }
+        return writer.bytes
+    }
+
+    /// Hands the bytes of `encodeSnapshot` over piece by piece, so that they are never all in memory.
+    package func encodeSnapshot(withIndex: Bool = false, _ take: ([UInt8]) -> Void) {
+        var writer = ByteWriter()
+        encode(withIndex: withIndex, into: &writer) { writer in
+            guard writer.count >= 1 << 17 else { return }
+            take(writer.bytes)
+            writer.bytes.removeAll(keepingCapacity: true)
+        }
+        take(writer.bytes)
+    }
+
+    private func encode(withIndex: Bool, into writer: inout ByteWriter, wrote: (inout ByteWriter) -> Void) {
         assertDerivedState()
-        var writer = ByteWriter(capacity: 64 + rooms.count * 96 + tableBytes + tableBytes / 4 + idempotencyBytes / 2)
         copy.encode(into: &writer)
         writer.write(format)
         writer.writeVarint(UInt64(partition.rawValue))
@@ -50,26 +66,29 @@ extension PartitionState {
             milestones.encode(into: &writer)
         }
         let kinds = StateKind.allCases
-        for room in rooms where room.epoch != 0 {
-            for kind in kinds { encode(kind, of: room, into: &writer) }
+        for slot in rooms.occupied {
+            let room = rooms[slot]
+            for kind in kinds { encode(kind, of: room, in: slot, into: &writer) }
+            wrote(&writer)
         }
-        for kind in kinds { encode(kind, isLast: !withIndex, into: &writer) }
-        if withIndex { encodeIndex(into: &writer) }
-        return writer.bytes
+        for kind in kinds {
+            encode(kind, isLast: !withIndex, into: &writer)
+            wrote(&writer)
+        }
+        if withIndex { encodeIndex(into: &writer, wrote: wrote) }
     }
 
     /// A hash of the whole state. Replicas with the same applied index must agree (check j of the history checker).
     package var digest: UInt64 {
-        let bytes = encodeSnapshot()
         var hash: UInt64 = 0xcbf2_9ce4_8422_2325
-        for byte in bytes { hash = (hash ^ UInt64(byte)) &* 0x100_0000_01b3 }
+        encodeSnapshot { for byte in $0 { hash = (hash ^ UInt64(byte)) &* 0x100_0000_01b3 } }
         return hash
     }
 
     /// A replica that starts from the snapshot derives these from its rooms, and must reach the same decisions.
     private func assertDerivedState() {
         assert(roomIndex.count + freeSlots.count == rooms.count, "each slot has a room or is free")
-        assert(roomIndex.allSatisfy { rooms[$0.value].name == $0.key }, "a name leads to its room")
+        assert(rooms.occupied.allSatisfy { roomIndex[roomIndex.name(of: $0)] == $0 }, "a name leads to its room")
         assert(rooms.reduce(0) { $0 + $1.retainedBytes } == retainedBytes, "each retained message is counted once")
         assert(
             rooms.reduce(into: IdempotencyUsage()) { $0.replace(IdempotencyUsage(), with: $1.producers.usage) }
@@ -82,10 +101,10 @@ extension PartitionState {
         )
     }
 
-    private func encode(_ kind: StateKind, of room: Room, into writer: inout ByteWriter) {
+    private func encode(_ kind: StateKind, of room: Room, in slot: Int, into writer: inout ByteWriter) {
         switch kind {
         case .rooms:
-            writer.writeBytes(room.name.bytes)
+            writer.writeBytes(roomIndex.name(of: slot).bytes)
             writer.write(room.epoch)
         case .messages:
             writer.writeVarint(room.first)
@@ -189,7 +208,7 @@ extension PartitionState {
         if keepsAllKeys { idempotencyLimit = try reader.readCount(limit: .max, "idempotency limit") }
         // A room takes several bytes, a free slot at least one.
         let count = try reader.readCount(limit: min(1 << 30, reader.remaining), "rooms")
-        rooms = Array(repeating: .free, count: count)
+        rooms = SlotMap(blank: .free, slots: count)
         var isFree = [Bool](repeating: false, count: count)
         if hasSlots {
             for _ in 0..<(try reader.readCount(limit: count, "free slots")) {
@@ -204,23 +223,21 @@ extension PartitionState {
         }
         for slot in rooms.indices where !isFree[slot] {
             let name = RoomName(try reader.readBytes(limit: 1024, "room"))
-            var room = Room(
-                name: name,
-                epoch: try reader.read(),
-                policy: namespaces?.policy(for: name) ?? NamespacePolicy()
-            )
+            var room = Room(name: name, epoch: try reader.read(), policy: sharedPolicy(for: name))
             room.first = try reader.readVarint()
             room.next = try reader.readVarint()
             room.bytes = try reader.readVarint()
             room.lastTime = try reader.readVarint()
             for _ in 0..<(try reader.readCount(limit: reader.remaining, "anchors")) {
+                let (offset, index) = (try reader.readVarint(), try reader.readVarint())
+                let ordinal = UInt32(clamping: try reader.readVarint())
                 room.anchors.append(
                     Anchor(
-                        offset: try reader.readVarint(),
-                        index: try reader.readVarint(),
-                        ordinal: UInt32(clamping: try reader.readVarint()),
+                        offset: offset,
                         timestamp: try reader.readVarint(),
                         bytesBefore: try reader.readVarint(),
+                        index: index,
+                        ordinal: ordinal,
                         isMoved: hasSlots ? try reader.readByte() != 0 : false
                     )
                 )
@@ -254,8 +271,8 @@ extension PartitionState {
                 room.epoch != 0 && room.first <= room.next && room.next < 1 << 40 && room.bytes < 1 << 50
                 && room.anchors.allSatisfy { $0.offset < room.next && $0.bytesBefore <= room.bytes }
             guard isSound, roomIndex[name] == nil else { throw .malformed("room") }
-            roomIndex[name] = slot
-            rooms[slot] = room
+            roomIndex.insert(name, at: slot)
+            rooms.insert(room, at: slot)
             noteLogStart(slot)
             // The next housekeeping finds everything that is due, by time or by new rules.
             expiries.set(slot, to: 0)

@@ -45,10 +45,11 @@ package struct PartitionState: Sendable {
     /// True if messages of the room go through the log.
     package func stores(_ room: RoomName) -> Bool { namespaces?.deliveryClass(of: room).isLogged ?? true }
     /// By slot. A room keeps its slot until it is deleted.
-    var rooms: [Room] = []
+    var rooms = SlotMap(blank: Room.free)
     var freeSlots: [Int32] = []
-    var roomIndex: [RoomName: Int] = [:]
-    private var hints = SlotHints()
+    var roomIndex = RoomDirectory()
+    /// By row of `namespaces`, for those that have had rooms.
+    private var policies: [Int?: SharedPolicy] = [:]
     var eras = RoomEras()
     var relays = RelayStreams<PublishOutcome>()
     var forwarded = ForwardedMessages()
@@ -167,7 +168,7 @@ package struct PartitionState: Sendable {
         }
         try outcome.get()
         if canSpill { folds.loaded = nil }
-        tails.trim { [rooms] in hasReaders(rooms[$0].name) }
+        tails.trim { [roomIndex] in hasReaders(roomIndex.name(of: $0)) }
         tails.evictExpired { [rooms] in rooms[$0].first }
     }
 
@@ -213,7 +214,7 @@ package struct PartitionState: Sendable {
                     )
                     record(outcome, from: origin)
                     if needsEffects {
-                        effects.append(origin.effect(in: rooms[slot].name, outcome, publication))
+                        effects.append(origin.effect(in: roomIndex.name(of: slot), outcome, publication))
                     } else {
                         roomsTouched += 1
                     }
@@ -255,11 +256,11 @@ package struct PartitionState: Sendable {
                 if epochSeed == 0 { epochSeed = seed }
                 let table = try NamespaceTable(from: &reader, expecting: expectedNamespaces)
                 eras.noteChange(from: namespaces, to: table)
-                namespaces = table
+                (namespaces, policies) = (table, [:])
                 if table.hasEditableRooms { adopt(PartitionFormat.edit) }
                 roomsTouched += rooms.count
-                for slot in rooms.indices where rooms[slot].epoch != 0 {
-                    setPolicy(table.policy(for: rooms[slot].name), of: slot)
+                for slot in rooms.occupied {
+                    setPolicy(sharedPolicy(for: roomIndex.name(of: slot)), of: slot)
                     // The next housekeeping removes what the new rules no longer retain.
                     expiries.set(slot, to: 0)
                 }
@@ -312,12 +313,12 @@ package struct PartitionState: Sendable {
     mutating func adopt(_ newer: UInt8) {
         guard newer > format else { return }
         if newer >= PartitionFormat.user, format < PartitionFormat.user {
-            for slot in rooms.indices { rooms[slot].cursors.disown() }
+            for slot in rooms.occupied { rooms[slot].cursors.disown() }
         }
         let couldSpill = canSpill
         format = newer
         if format >= PartitionFormat.finish { erasures.awaitSearches() }
-        if canSpill, !couldSpill { for slot in rooms.indices { reopenFold(of: slot) } }
+        if canSpill, !couldSpill { for slot in rooms.occupied { reopenFold(of: slot) } }
     }
 
     /// Decides a command that a relay may have sent before, and answers a retry with the first outcome.
@@ -351,17 +352,12 @@ package struct PartitionState: Sendable {
 
     /// Returns the room's slot if the message only has to be appended. Otherwise `applyPublish` decides.
     private mutating func slot(accepting publish: PlainPublish, from origin: Origin) -> Int? {
-        guard format >= PartitionFormat.identity, let slot = hintedSlot(of: publish.room),
+        guard format >= PartitionFormat.identity, let slot = roomIndex.recentSlot(of: publish.room),
             case nil = rooms[slot].stream, case nil = rooms[slot].policy.edits,
             case .fresh = relays.verdict(origin.relay, origin.sequence)
         else { return nil }
         relays.resumeLooks(now: now)
         return slot
-    }
-
-    private mutating func hintedSlot(of name: UnsafeRawBufferPointer) -> Int? {
-        let slot = hints[name]
-        return slot < rooms.count && rooms[slot].epoch != 0 && rooms[slot].name.equals(name) ? slot : nil
     }
 
     mutating func applyPublish(
@@ -453,31 +449,26 @@ package struct PartitionState: Sendable {
 
     /// Returns the slot of `name`, and creates the room if necessary. Returns nil if there are too many rooms.
     mutating func room(_ name: RoomName, by author: Author = .unknown) -> Int? {
-        if let slot = name.bytes.withUnsafeBytes({ hintedSlot(of: $0) }) { return slot }
-        if let slot = roomIndex[name] {
-            name.bytes.withUnsafeBytes { hints[$0] = slot }
-            return slot
-        }
+        if let slot = name.bytes.withUnsafeBytes({ roomIndex.recentSlot(of: $0) }) { return slot }
         guard refusalOfRoom(by: author) == nil else { return nil }
-        let owned = name.compacted()
-        let policy = namespaces?.policy(for: owned) ?? NamespacePolicy()
-        let era = eras.begin(owned, namespaces)
-        var room = Room(name: owned, epoch: epoch(of: owned, in: era), policy: policy)
+        let era = eras.begin(name, namespaces)
+        var room = Room(name: name, epoch: epoch(of: name, in: era), policy: sharedPolicy(for: name))
         if author.limits.rooms > 0 { room.creator = author.user }
         countRooms(of: room.creator, by: 1)
-        let slot: Int
-        if let free = freeSlots.popLast() {
-            slot = Int(free)
-            assert(rooms[slot].epoch == 0, "a free slot holds no room")
-            rooms[slot] = room
-        } else {
-            slot = rooms.count
-            rooms.append(room)
-        }
-        roomIndex[owned] = slot
-        schedule.unblock(owned)
+        let slot = freeSlots.popLast().map(Int.init) ?? rooms.count
+        rooms.insert(room, at: slot)
+        roomIndex.insert(name, at: slot)
+        schedule.unblock(name)
         vacancies.set(slot, to: now)
         return slot
+    }
+
+    mutating func sharedPolicy(for name: RoomName) -> SharedPolicy {
+        let row = namespaces?.row(of: name)
+        if let known = policies[row] { return known }
+        let policy = SharedPolicy(namespaces?.policy(for: name) ?? NamespacePolicy())
+        policies[row] = policy
+        return policy
     }
 
     mutating func append(
@@ -523,7 +514,7 @@ package struct PartitionState: Sendable {
         rooms[slot].append(bodyLength: body.count, index: index, ordinal: ordinal, now: now, isTimed: isTimed)
         tails.append(publication, to: slot)
         if case .some = rooms[slot].policy.edits { fold(publication, in: slot) }
-        let added = body.count + rooms[slot].name.count + 48
+        let added = body.count + rooms[slot].overheadPerMessage
         noteRetained(slot, before: retained, added: added)
         if rooms[slot].anchors.first != before { noteLogStart(slot) }
         if rooms[slot].isEmpty { vacancies.set(slot, to: now) } else { vacancies.remove(slot) }
@@ -551,15 +542,16 @@ package struct PartitionState: Sendable {
     mutating func beginEpochs(_ seed: UInt64, isPromotion: Bool = false) {
         epochSeed = seed
         copy.isInDoubt = false
-        for slot in rooms.indices where rooms[slot].epoch != 0 {
+        for slot in rooms.occupied {
+            let name = roomIndex.name(of: slot)
             if format >= PartitionFormat.identity {
-                let head = head(of: rooms[slot].name)
+                let head = head(of: name)
                 rooms[slot].lineage.close(
                     at: Position(epoch: head.epoch, offset: head.next - 1),
                     retainingFrom: isPromotion ? head.first - 1 : head.first
                 )
             }
-            rooms[slot].epoch = epoch(of: rooms[slot].name)
+            rooms[slot].epoch = epoch(of: name)
             rooms[slot].cursors.beginEpoch()
         }
     }
@@ -600,7 +592,7 @@ package struct PartitionState: Sendable {
     // MARK: Reads
 
     package var roomCount: Int { roomIndex.count }
-    package var roomNames: [RoomName] { Array(roomIndex.keys) }
+    package var roomNames: [RoomName] { rooms.occupied.map(roomIndex.name) }
 
     /// The maximum number of rooms.
     package var roomLimit: Int { limits.roomsPerPartition }

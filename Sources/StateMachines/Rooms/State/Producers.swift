@@ -158,7 +158,7 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
 ///
 /// Producers and keys belong to users. Those of the unknown user, which include all from before feature level 4, apply
 /// to every user. Backends and clients are limited separately, so that clients cannot crowd out a backend's entries.
-struct ProducerRegistry: Sendable {
+struct ProducerRegistry: SparseValue, Sendable {
     /// Number of publishes per producer whose offsets are remembered (Kafka's NUM_BATCHES_TO_RETAIN is 5).
     static let ringSize = 8
     /// The upper bound for the configurable limits. Snapshots with more elements are rejected.
@@ -206,6 +206,8 @@ struct ProducerRegistry: Sendable {
     /// The number of producers and keys.
     var count: Int { order.count + backendKeys.count + otherKeys.count }
     var isEmpty: Bool { count == 0 }
+    static var blank: ProducerRegistry { ProducerRegistry() }
+    var isBlank: Bool { isEmpty }
     var usage: IdempotencyUsage { IdempotencyUsage(backends: backendKeys.byteCount, clients: otherKeys.byteCount) }
     /// About how many elements `expire` visits. Keys go in whole blocks, except for a few.
     var expiryWork: Int { order.count + min(backendKeys.count + otherKeys.count, 4096) }

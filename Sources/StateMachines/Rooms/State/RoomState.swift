@@ -1,26 +1,28 @@
-import DequeModule
 import Primitives
 
 extension PartitionState {
-    /// The position in the log at which a run of a room's messages begins.
-    struct Anchor: Equatable, Sendable {
-        /// The first offset of the run.
-        var offset: UInt64
-        /// The log entry with the first message of the run, and the position of that message among the entry's
-        /// publishes. For a moved run, the position among the runs that were moved to the entry. If the log before this
-        /// entry was dropped, the message may be in a later entry: it is then the room's first one from here on.
-        var index: LogIndex
-        var ordinal: UInt32
-        /// No message before this run has a later timestamp.
-        var timestamp: Timestamp
-        /// Bytes of all message bodies of the room before this run.
-        var bytesBefore: UInt64
-        var isMoved = false
+    /// The policy of a namespace, which all its rooms in the partition refer to.
+    final class SharedPolicy: Sendable {
+        let value: NamespacePolicy
+
+        init(_ value: NamespacePolicy) { self.value = value }
     }
 
-    /// One room of a partition. The queries that every message needs are inlined, because a call would copy the room.
+    /// One room of a partition, without its name (`RoomDirectory`).
+    ///
+    /// An application may have a room for each user, so a room with one message allocates nothing, and the order of the
+    /// fields leaves no padding. The queries that every message needs are inlined, because a call would copy the room.
     struct Room: Sendable {
-        var name: RoomName
+        /// What most rooms lack.
+        fileprivate struct Extras: SparseValue, Sendable {
+            @Sparse var producers: ProducerRegistry
+            @Sparse var stream: StreamState?
+            var cursors = RoomCursors()
+
+            static var blank: Extras { Extras() }
+            var isBlank: Bool { cursors.count == 0 && producers.isEmpty && stream == nil }
+        }
+
         var epoch: UInt64
         /// The first retained offset, or `next` if there is none.
         var first: UInt64 = 1
@@ -29,27 +31,46 @@ extension PartitionState {
         var bytes: UInt64 = 0
         var lastTime: Timestamp = 0
         /// Sorted by offset. Moved runs come first.
-        var anchors: Deque<Anchor> = []
+        var anchors = Anchors()
+        var hasTable = false
+        private let nameLength: UInt16
         /// The entries of the newest messages, up to `next`. For moved runs, the anchors name the entry.
         var index = MessageIndex()
-        var producers = ProducerRegistry()
-        var cursors = RoomCursors()
         var lineage = EpochLineage()
         /// The user whose limit the room counts against, if there was a limit.
         var creator = UserKey.unknown
-        var policy: NamespacePolicy
-        var hasTable = false
-        /// Nil unless the room was written through the Durable Streams protocol.
-        var stream: StreamState?
+        var sharedPolicy: SharedPolicy
+        @Sparse private var extras: Extras
 
-        init(name: RoomName, epoch: UInt64, policy: NamespacePolicy) {
-            self.name = name
+        init(name: RoomName, epoch: UInt64, policy: SharedPolicy) {
+            nameLength = UInt16(name.count)
             self.epoch = epoch
-            self.policy = policy
+            sharedPolicy = policy
         }
 
-        /// Marks a free slot.
-        static let free = Room(name: RoomName([UInt8]()), epoch: 0, policy: NamespacePolicy())
+        /// What a free slot reads as.
+        static let free = Room(name: RoomName([UInt8]()), epoch: 0, policy: SharedPolicy(NamespacePolicy()))
+
+        @inline(__always) var policy: NamespacePolicy { _read { yield sharedPolicy.value } }
+
+        var producers: ProducerRegistry {
+            @inline(__always) get { extras.producers }
+            _modify { yield &extras.producers }
+        }
+
+        var cursors: RoomCursors {
+            @inline(__always) get { extras.cursors }
+            _modify { yield &extras.cursors }
+        }
+
+        /// Nil unless the room was written through the Durable Streams protocol.
+        var stream: StreamState? {
+            @inline(__always) get { $extras?.stream }
+            _modify { yield &extras.stream }
+        }
+
+        /// What a message takes in the log besides its body, roughly.
+        @inline(__always) var overheadPerMessage: Int { Int(nameLength) + 48 }
 
         /// Whether only subscribers would notice if the room were deleted.
         @inline(__always) var isEmpty: Bool {
@@ -103,7 +124,7 @@ extension PartitionState {
 
         @inline(__always)
         private func size(from anchor: Anchor) -> Int {
-            Int(bytes - anchor.bytesBefore) + Int(next - anchor.offset) * (name.count + 48)
+            Int(bytes - anchor.bytesBefore) + Int(next - anchor.offset) * overheadPerMessage
         }
 
         /// Messages with an earlier timestamp have expired at `time`.
@@ -152,7 +173,7 @@ extension PartitionState {
             let offset = next
             if beginsRun(offset, now, after: anchors.last, isTimed: isTimed) || anchors.last?.isMoved == true {
                 anchors.append(
-                    Anchor(offset: offset, index: index, ordinal: ordinal, timestamp: now, bytesBefore: bytes)
+                    Anchor(offset: offset, timestamp: now, bytesBefore: bytes, index: index, ordinal: ordinal)
                 )
             }
             self.index.append(index)
@@ -165,7 +186,7 @@ extension PartitionState {
         /// Appends messages that already have offsets and timestamps, and are stored in the log like a moved run.
         mutating func append(run publications: [Publication], index: LogIndex, ordinal: UInt32) {
             let run = MovedRoom.Run(bytesBefore: bytes, publications: publications)
-            anchors.append(contentsOf: runAnchors(of: run, index: index, ordinal: ordinal))
+            for anchor in runAnchors(of: run, index: index, ordinal: ordinal) { anchors.append(anchor) }
             for publication in publications {
                 bytes += UInt64(publication.body.count)
                 lastTime = max(lastTime, publication.timestamp)
@@ -176,7 +197,7 @@ extension PartitionState {
 
         /// Drops all messages. The next one has this offset.
         mutating func skip(to offset: UInt64) {
-            anchors.removeAll()
+            anchors = Anchors()
             index = MessageIndex()
             first = offset
             next = offset
@@ -190,10 +211,10 @@ extension PartitionState {
                     rows.append(
                         Anchor(
                             offset: publication.offset,
-                            index: index,
-                            ordinal: ordinal,
                             timestamp: publication.timestamp,
                             bytesBefore: before,
+                            index: index,
+                            ordinal: ordinal,
                             isMoved: true
                         )
                     )
@@ -251,7 +272,7 @@ extension PartitionState {
         }
 
         /// Whether a cursor may keep messages beyond retention. Only its own consumer reads those.
-        @inline(__always) var isHeld: Bool { cursors.hasHolders }
+        @inline(__always) var isHeld: Bool { $extras?.cursors.hasHolders ?? false }
 
         /// The first offset that a cursor holds within its backlog limit, or `next`.
         private var firstHeld: UInt64 {
@@ -276,7 +297,7 @@ extension PartitionState {
         private mutating func dropAnchors() {
             let count = anchors.count
             while anchors.count > 1, anchors[1].offset <= first { anchors.removeFirst() }
-            if first == next { anchors.removeAll() }
+            if first == next { anchors = Anchors() }
             assert(anchors.first?.offset ?? next <= first, "every retained message can be found from an anchor")
             if anchors.count < count { trimIndex() }
         }
@@ -302,14 +323,15 @@ extension PartitionState {
                 rows.append(
                     Anchor(
                         offset: rest.offset,
-                        index: upTo,
-                        ordinal: 0,
                         timestamp: clock,
-                        bytesBefore: rest.bytesBefore
+                        bytesBefore: rest.bytesBefore,
+                        index: upTo,
+                        ordinal: 0
                     )
                 )
             }
-            anchors = Deque(rows.sorted { $0.offset < $1.offset })
+            anchors = Anchors()
+            for anchor in rows.sorted(by: { $0.offset < $1.offset }) { anchors.append(anchor) }
             // Messages that were not moved have expired.
             first = max(first, anchors.first?.offset ?? next)
             dropAnchors()

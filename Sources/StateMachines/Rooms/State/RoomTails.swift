@@ -45,25 +45,23 @@ struct RoomTails: Sendable {
             offset >= first && offset - first < UInt64(messages.count) ? Int(offset - first) : nil
         }
 
-        mutating func remove(through offset: UInt64) {
-            guard let last = position(of: offset) else { return }
-            if last + 1 == messages.count { messages = [] } else { for _ in 0...last { messages.removeFirst() } }
-            first = offset + 1
+        mutating func removeFirst(_ count: Int) {
+            for _ in 0..<count { messages.removeFirst() }
+            first += UInt64(count)
         }
 
         /// Copies a body out of its log entry, which would otherwise stay in memory with the messages of other rooms.
-        mutating func detach(_ offset: UInt64) {
-            guard let row = position(of: offset) else { return }
-            messages[row].body = Array(messages[row].body)[...]
-        }
+        mutating func detach(at row: Int) { messages[row].body = Array(messages[row].body)[...] }
     }
 
     private static let recentLimit = 32 << 10
     private static let overheadPerMessage = 72
+    /// A tail and its allocations, which take more than a short message.
+    private static let overheadPerTail = 144
 
     let limit: Int
-    /// By slot.
-    private var tails: [Tail] = []
+    /// Only those that have messages.
+    private var tails = SlotMap(blank: Tail())
     private var recent = Queue()
     private var kept = Queue()
 
@@ -73,12 +71,12 @@ struct RoomTails: Sendable {
 
     /// The room's messages from `offset` on, or nil if that one is not cached.
     func messages(of slot: Int, from offset: UInt64) -> Slice<Deque<Publication>>? {
-        guard slot < tails.count, let start = tails[slot].position(of: offset) else { return nil }
+        guard let start = tails[slot].position(of: offset) else { return nil }
         return tails[slot].messages[start...]
     }
 
     mutating func append(_ publication: Publication, to slot: Int) {
-        while tails.count <= slot { tails.append(Tail()) }
+        if !tails.isOccupied(slot) { tails.insert(Tail(), at: slot) }
         tails[slot].append(publication)
         let bytes = Int32(clamping: publication.body.count + RoomTails.overheadPerMessage)
         recent.append(Row(slot: Int32(slot), bytes: bytes, offset: publication.offset))
@@ -87,29 +85,34 @@ struct RoomTails: Sendable {
     /// Puts messages from the log in front of the cached ones, unless that would leave a gap before the room's `next`
     /// offset, or take more than half of the cache.
     mutating func refill(_ slot: Int, with found: [Publication], next: UInt64) {
-        while tails.count <= slot { tails.append(Tail()) }
         let end = tails[slot].messages.isEmpty ? next : tails[slot].first
         let missing = found.prefix { $0.offset < end }
         let bytes = missing.reduce(0) { $0 + $1.body.count + RoomTails.overheadPerMessage }
         guard let first = missing.first?.offset, bytes <= min(limit / 2, limit - RoomTails.recentLimit),
             missing.lazy.map({ $0.offset }).elementsEqual(first..<end)
         else { return }
+        let isNew = !tails.isOccupied(slot)
+        if isNew { tails.insert(Tail(), at: slot) }
         tails[slot].messages.prepend(contentsOf: missing)
         tails[slot].first = first
-        kept.append(Row(slot: Int32(slot), bytes: Int32(clamping: bytes), offset: end - 1))
+        let cost = bytes + (isNew ? RoomTails.overheadPerTail : 0)
+        kept.append(Row(slot: Int32(slot), bytes: Int32(clamping: cost), offset: end - 1))
         evict()
     }
 
     /// Remaining rows may evict messages of the slot's next room early, which only costs a read of the log.
-    mutating func removeAll(of slot: Int) { if slot < tails.count { tails[slot] = Tail() } }
+    mutating func removeAll(of slot: Int) { tails.remove(slot) }
 
     mutating func trim(hasReaders: (_ slot: Int) -> Bool) {
-        while let row = recent.pop(ifAbove: min(limit, RoomTails.recentLimit)) {
-            if limit > RoomTails.recentLimit, hasReaders(Int(row.slot)) {
-                tails[Int(row.slot)].detach(row.offset)
+        while var row = recent.pop(ifAbove: min(limit, RoomTails.recentLimit)) {
+            let slot = Int(row.slot)
+            guard let position = tails[slot].position(of: row.offset) else { continue }
+            if limit > RoomTails.recentLimit, hasReaders(slot) {
+                tails[slot].detach(at: position)
+                if position == 0 { row.bytes = Int32(clamping: Int(row.bytes) + RoomTails.overheadPerTail) }
                 kept.append(row)
             } else {
-                tails[Int(row.slot)].remove(through: row.offset)
+                remove(through: row)
             }
         }
         evict()
@@ -122,11 +125,19 @@ struct RoomTails: Sendable {
             row.offset < firstOffset(slot) || tails[slot].position(of: row.offset) == nil
         {
             _ = kept.pop(ifAbove: 0)
-            tails[slot].remove(through: row.offset)
+            remove(through: row)
         }
     }
 
     private mutating func evict() {
-        while let row = kept.pop(ifAbove: limit - recent.bytes) { tails[Int(row.slot)].remove(through: row.offset) }
+        while let row = kept.pop(ifAbove: limit - recent.bytes) { remove(through: row) }
+    }
+
+    /// Removes the row's message, and the earlier ones of its room.
+    private mutating func remove(through row: Row) {
+        let slot = Int(row.slot)
+        guard let last = tails[slot].position(of: row.offset) else { return }
+        guard last + 1 < tails[slot].messages.count else { return tails.remove(slot) }
+        tails[slot].removeFirst(last + 1)
     }
 }

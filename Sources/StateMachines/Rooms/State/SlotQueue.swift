@@ -1,3 +1,5 @@
+import Primitives
+
 /// A priority queue of slots. The key of a slot is, for example, the time at which something in a room expires, or the
 /// log entry at which the room begins. The heap tracks the position of each slot, so that its key can change.
 ///
@@ -13,14 +15,14 @@ struct SlotQueue: Sendable {
         func precedes(_ other: Row) -> Bool { key != other.key ? key < other.key : rank < other.rank }
     }
 
-    private var heap: [Row] = []
+    private var heap = GroupedArray<Row>()
     /// By slot: its position in the heap, or -1.
-    private var positions: [Int32] = []
+    private var positions = GroupedArray<Int32>()
 
     var count: Int { heap.count }
 
     /// The slot with the smallest key.
-    var first: (slot: Int, key: UInt64)? { heap.first.map { (Int($0.slot), $0.key) } }
+    var first: (slot: Int, key: UInt64)? { heap.count == 0 ? nil : (Int(heap[0].slot), heap[0].key) }
 
     func key(of slot: Int) -> UInt64? {
         guard slot < positions.count, positions[slot] >= 0 else { return nil }
@@ -91,8 +93,10 @@ struct SlotQueue: Sendable {
     }
 
     private mutating func swapRows(_ a: Int, _ b: Int) {
-        heap.swapAt(a, b)
-        positions[Int(heap[a].slot)] = Int32(a)
-        positions[Int(heap[b].slot)] = Int32(b)
+        let (one, other) = (heap[a], heap[b])
+        heap[a] = other
+        heap[b] = one
+        positions[Int(other.slot)] = Int32(a)
+        positions[Int(one.slot)] = Int32(b)
     }
 }

@@ -1,9 +1,9 @@
 /// An array stored in groups, so that copy-on-write only copies the list of groups and a single group. With one array
 /// for millions of elements, that write would stop the event loop for a tenth of a second.
-struct GroupedArray<Element: Sendable>: Sendable {
+@usableFromInline package struct GroupedArray<Element: Sendable>: Sendable {
     /// Groups of small elements are longer, so that the list of groups stays short, and so that a group that was copied
     /// leaves a hole of whole pages, which the kernel can reclaim.
-    private static var bits: Int {
+    @inlinable static var bits: Int {
         switch MemoryLayout<Element>.stride {
         case ...4: 13
         case ...8: 12
@@ -11,18 +11,20 @@ struct GroupedArray<Element: Sendable>: Sendable {
         default: 9
         }
     }
-    private static var size: Int { 1 << bits }
+    @inlinable static var size: Int { 1 << bits }
 
     /// Most tables are small, and need no more than this.
-    private var first: [Element] = []
-    private var others: [[Element]] = []
-    private(set) var count = 0
+    @usableFromInline var first: [Element] = []
+    @usableFromInline var others: [[Element]] = []
+    @usableFromInline var storedCount = 0
 
-    init() {}
+    @inlinable package var count: Int { storedCount }
 
-    init(_ elements: [Element]) { for element in elements { append(element) } }
+    @inlinable package init() {}
 
-    init(repeating element: Element, count: Int) {
+    @inlinable package init(_ elements: [Element]) { for element in elements { append(element) } }
+
+    @inlinable package init(repeating element: Element, count: Int) {
         first = Array(repeating: element, count: min(count, Self.size))
         var left = count - first.count
         while left > 0 {
@@ -32,20 +34,30 @@ struct GroupedArray<Element: Sendable>: Sendable {
             others.append(group)
             left -= group.count
         }
-        self.count = count
+        storedCount = count
     }
 
-    private static func group(_ index: Int) -> Int { index >> bits - 1 }
-    private static func place(_ index: Int) -> Int { index & (size - 1) }
+    @inlinable static func group(_ index: Int) -> Int { index >> bits - 1 }
+    @inlinable static func place(_ index: Int) -> Int { index & (size - 1) }
 
-    subscript(index: Int) -> Element {
+    @inlinable package subscript(index: Int) -> Element {
         @inline(__always) get { read(index) { copy $0 } }
         @inline(__always) set { change(index) { $0 = newValue } }
     }
 
+    /// For large elements: reads or changes one field without copying the others.
+    @inlinable package subscript(inPlace index: Int) -> Element {
+        @inline(__always) _read {
+            if index < Self.size { yield first[index] } else { yield others[Self.group(index)][Self.place(index)] }
+        }
+        @inline(__always) _modify {
+            if index < Self.size { yield &first[index] } else { yield &others[Self.group(index)][Self.place(index)] }
+        }
+    }
+
     /// Gives access to an element without retaining it.
     @inline(__always)
-    func read<R>(_ index: Int, _ body: (borrowing Element) -> R) -> R {
+    @inlinable package func read<R>(_ index: Int, _ body: (borrowing Element) -> R) -> R {
         guard index >= Self.size else { return first.withUnsafeBufferPointer { body($0[index]) } }
         return others.withUnsafeBufferPointer { others in
             others[Self.group(index)].withUnsafeBufferPointer { body($0[Self.place(index)]) }
@@ -54,19 +66,19 @@ struct GroupedArray<Element: Sendable>: Sendable {
 
     /// See `Array.address`.
     @inline(__always)
-    func address(of index: Int) -> UnsafeRawPointer? {
+    @inlinable package func address(of index: Int) -> UnsafeRawPointer? {
         guard index >= Self.size else { return first.address(of: index) }
         return others.withUnsafeBufferPointer { $0[Self.group(index)].address(of: Self.place(index)) }
     }
 
     /// Changes an element in place. The subscript would copy it, change the copy, and put that back.
     @inline(__always)
-    mutating func change<R>(_ index: Int, _ body: (inout Element) -> R) -> R {
+    @inlinable package mutating func change<R>(_ index: Int, _ body: (inout Element) -> R) -> R {
         guard index >= Self.size else { return body(&first[index]) }
         return body(&others[Self.group(index)][Self.place(index)])
     }
 
-    mutating func append(_ element: Element) {
+    @inlinable package mutating func append(_ element: Element) {
         if count < Self.size {
             first.append(element)
         } else {
@@ -78,12 +90,12 @@ struct GroupedArray<Element: Sendable>: Sendable {
             }
             others[others.count - 1].append(element)
         }
-        count += 1
+        storedCount += 1
     }
 
     @discardableResult
-    mutating func removeLast() -> Element {
-        count -= 1
+    @inlinable package mutating func removeLast() -> Element {
+        storedCount -= 1
         guard count >= Self.size else { return first.removeLast() }
         defer { if Self.place(count) == 0 { others.removeLast() } }
         return others[others.count - 1].removeLast()
@@ -93,11 +105,11 @@ struct GroupedArray<Element: Sendable>: Sendable {
 extension Array {
     /// Where an element is, or would be. It is only good for prefetching, and does not read the array's memory.
     @inline(__always)
-    func address(of index: Int) -> UnsafeRawPointer? {
+    @inlinable package func address(of index: Int) -> UnsafeRawPointer? {
         withUnsafeBufferPointer { $0.baseAddress.map { UnsafeRawPointer($0 + index) } }
     }
 
     /// The same for the array's reference count, which is stored before the elements, next to their count.
     @inline(__always)
-    var addressOfHeader: UnsafeRawPointer? { address(of: 0).map { $0 - 24 } }
+    @inlinable package var addressOfHeader: UnsafeRawPointer? { address(of: 0).map { $0 - 24 } }
 }

@@ -1,7 +1,7 @@
 import Glibc
 
 /// Bytes of the heap that are in use, over all arenas: what malloc_info(3) calls current, less what it calls rest.
-func heapInUse() -> Int {
+package func heapInUse() -> Int {
     typealias MallocInfo = @convention(c) (Int32, UnsafeMutablePointer<FILE>) -> Int32
     let mallocInfo = unsafeBitCast(dlsym(nil, "malloc_info")!, to: MallocInfo.self)
     var text: UnsafeMutablePointer<CChar>?
@@ -22,7 +22,7 @@ func heapInUse() -> Int {
 
 /// For the first line of a test that runs as a process of its own: such a process inherits the sockets of the tests
 /// that run beside it (NIO's are not close-on-exec), and would keep their ports and connections alive.
-func closeInheritedSockets() {
+package func closeInheritedSockets() {
     for descriptor in Int32(3)..<4096 {
         var domain: Int32 = 0
         var length = socklen_t(MemoryLayout<Int32>.size)

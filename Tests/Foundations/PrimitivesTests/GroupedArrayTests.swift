@@ -1,8 +1,6 @@
 import Primitives
 import Testing
 
-@testable import Keys
-
 @Suite struct GroupedArrayTests {
     @Test("a grouped array holds what an array holds, and its copies stay as they are", arguments: [1, 2] as [UInt64])
     func model(seed: UInt64) {
@@ -12,7 +10,7 @@ import Testing
         var copies: [(GroupedArray<[Int]>, [[Int]])] = []
         func check(_ grouped: GroupedArray<[Int]>, _ model: [[Int]]) {
             #expect(grouped.count == model.count)
-            #expect(model.indices.allSatisfy { grouped[$0] == model[$0] })
+            #expect(model.indices.allSatisfy { grouped[$0] == model[$0] && grouped[inPlace: $0] == model[$0] })
             #expect(model.indices.allSatisfy { index in grouped.read(index) { $0 == model[index] } })
         }
         for step in 0..<20_000 {
@@ -22,7 +20,7 @@ import Testing
                 model.append([step])
             } else if random.chance(1, in: 4) {
                 let index = Int(random.below(UInt64(model.count)))
-                grouped[index].append(step)
+                if step % 2 == 0 { grouped[index].append(step) } else { grouped[inPlace: index].append(step) }
                 model[index].append(step)
             } else {
                 #expect(grouped.removeLast() == model.removeLast())

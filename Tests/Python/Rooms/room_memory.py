@@ -1,0 +1,88 @@
+"""Measures by how much a node's resident memory grows for each room with one short message.
+
+Usage: room_memory.py VENCEJO [NODES [ROOMS]]
+
+It compares a quarter of the rooms with all of them, after publishing and after a restart. With three nodes, each is the
+owner of a third of the rooms and a follower for the others.
+"""
+
+import re
+import socket
+import sys
+import time
+from pathlib import Path
+
+from harness.nodes import API_KEY, Starter
+from harness.processes import halt
+
+BYTES_MAX = 300
+WINDOW = 500
+
+
+def publish(starter: Starter, numbers: range) -> None:
+    with socket.create_connection((starter.host, 6379), timeout=120) as link:
+        replies = link.makefile("rb")
+        for start in range(0, len(numbers), WINDOW):
+            part = numbers[start : start + WINDOW]
+            link.sendall(b"".join(b'*3\r\n$7\r\nPUBLISH\r\n$13\r\nuser:%08d\r\n$7\r\n"hello"\r\n' % n for n in part))
+            for _ in part:
+                reply = replies.readline()
+                assert reply.startswith(b":"), reply
+
+
+def restart(starter: Starter) -> None:
+    for process in starter.nodes.values():
+        halt(process)
+    for index in starter.nodes:
+        starter.start_node(index)
+    for index in starter.nodes:
+        starter.await_ready(index)
+
+
+def figures(starter: Starter, name: str) -> list[int]:
+    texts = [Path(f"/proc/{process.pid}/status").read_text() for process in starter.nodes.values()]
+    return [int(re.search(rf"{name}:\s+(\d+)", text)[1]) << 10 for text in texts]
+
+
+def settled(starter: Starter) -> list[int]:
+    """Waits until the nodes have returned their spare memory. Leaves out the program's pages, which come and go."""
+    lowest, steady = figures(starter, "RssAnon"), 0
+    while steady < 12:
+        time.sleep(1)
+        now = figures(starter, "RssAnon")
+        steady = 0 if sum(now) < sum(lowest) - (1 << 20) else steady + 1
+        lowest = list(map(min, lowest, now))
+    return lowest
+
+
+def measure(starter: Starter, numbers: range, total: int) -> dict[str, list[int]]:
+    publish(starter, numbers)
+    sizes = {"after publishing": settled(starter), "peak while publishing": figures(starter, "VmHWM")}
+    restart(starter)
+    sizes |= {"after a restart": settled(starter), "peak of a restart": figures(starter, "VmHWM")}
+    for number in (0, total - 1):
+        reply = starter.call_api("history", channel=f"user:{number:08d}", limit=10)
+        assert len(reply["result"]["publications"]) == 1, reply
+    return sizes
+
+
+def main(nodes: int = 3, rooms: int = 600_000) -> None:
+    with Starter() as starter:
+        starter.serve(
+            '[[namespace]]\nprefix = "user:"\nanonymous_publish = true\nstore_redis_publishes = true',
+            nodes=nodes,
+            auth_api_key=API_KEY,
+            cluster_partitions=16,
+            log_cache_size="8MiB",
+        )
+        few = measure(starter, range(rooms // 4), rooms // 4)
+        many = measure(starter, range(rooms // 4, rooms), rooms)
+    growth = {name: [(b - a) // (rooms - rooms // 4) for a, b in zip(few[name], many[name])] for name in few}
+    for name, sizes in growth.items():
+        print(f"{name}: {sizes} bytes per room, from {few[name][0] >> 20} to {many[name][0] >> 20} MiB")
+    for name, sizes in growth.items():
+        assert max(sizes) <= (BYTES_MAX if name.startswith("after") else BYTES_MAX * 3 // 2), name
+    print("passed")
+
+
+main(*map(int, sys.argv[2:]))
