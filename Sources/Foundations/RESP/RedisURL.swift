@@ -9,7 +9,9 @@ package struct RedisURL: Equatable, Sendable {
     package var user = ""
     /// If it is empty, no AUTH is sent.
     package var password = ""
-    package var database = 0
+    /// Nil if the URL names none.
+    package private(set) var namedDatabase: Int?
+    package var database: Int { namedDatabase ?? 0 }
     /// True for `rediss`.
     package var isTLS = false
     /// The parameters after the `?`, except for `db`, `username` and `password`, which set the properties above.
@@ -25,6 +27,8 @@ package struct RedisURL: Equatable, Sendable {
     /// Why a string is not a valid URL. The reason never quotes the string, which may contain a password.
     package struct Malformed: Error, Equatable, Sendable {
         package let reason: String
+
+        package init(reason: String) { self.reason = reason }
     }
 
     package init(_ text: String) throws(Malformed) {
@@ -42,9 +46,8 @@ package struct RedisURL: Equatable, Sendable {
         }
         // For the database, the query takes precedence over the path. For credentials, the part before the `@` takes
         // precedence.
-        var hasDatabase = false
         if let mark = rest.firstIndex(of: "?") {
-            hasDatabase = try readQuery(rest[rest.index(after: mark)...])
+            try readQuery(rest[rest.index(after: mark)...])
             rest = rest[..<mark]
         }
         let parts = rest.split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false)
@@ -57,7 +60,7 @@ package struct RedisURL: Equatable, Sendable {
             guard !password.isEmpty else { throw Malformed(reason: "names a user without a password") }
         }
         try readAddress(authority)
-        if parts.count > 1, !parts[1].isEmpty, !hasDatabase { database = try RedisURL.number(parts[1]) }
+        if parts.count > 1, !parts[1].isEmpty, namedDatabase == nil { namedDatabase = try RedisURL.number(parts[1]) }
     }
 
     private static func number(_ text: some StringProtocol) throws(Malformed) -> Int {
@@ -67,9 +70,8 @@ package struct RedisURL: Equatable, Sendable {
         return number
     }
 
-    /// Returns true if the query names a database. If a name is repeated, the first one counts. Empty values are
-    /// ignored.
-    private mutating func readQuery(_ text: Substring) throws(Malformed) -> Bool {
+    /// If a name is repeated, the first one counts. Empty values are ignored.
+    private mutating func readQuery(_ text: Substring) throws(Malformed) {
         var seen: Set<String> = []
         for pair in text.split(separator: "&") {
             let parts = pair.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
@@ -78,13 +80,12 @@ package struct RedisURL: Equatable, Sendable {
             let value = try RedisURL.decode(parts[1][...], plusIsSpace: true)
             guard seen.insert(name).inserted else { continue }
             switch name {
-            case "db": database = try RedisURL.number(value)
+            case "db": namedDatabase = try RedisURL.number(value)
             case "username": user = value
             case "password": password = value
             default: parameters.append(Parameter(name: name, value: value))
             }
         }
-        return seen.contains("db")
     }
 
     /// Reads `host`, `host:port` or `[v6]:port`.

@@ -11,7 +11,8 @@ package final class BlockingRedisClient {
     package init(_ endpoint: RedisEndpoint) throws(ImportSocketError) {
         self.endpoint = endpoint
         socket = try ImportSocket(endpoint)
-        if let login = endpoint.login, let error = try ask([login])[0].errorText {
+        let selection = endpoint.database == 0 ? nil : ["SELECT", String(endpoint.database)].map { Array($0.utf8) }
+        if let error = try ask([endpoint.login, selection].compactMap { $0 }).lazy.compactMap(\.errorText).first {
             throw ImportSocketError(description: error)
         }
     }
@@ -37,7 +38,16 @@ package final class BlockingRedisClient {
         return replies
     }
 
-    func takePushes() -> [[RESPValue]] { session.takePushes() }
+    /// Returns the keys that `CLIENT TRACKING` has reported since the last call, or nil if any key may have changed. It
+    /// does not read the socket: it sees only the reports that have arrived while `ask` was waiting for a reply.
+    func takeChangedKeys() -> [[UInt8]]? {
+        var keys: [[UInt8]] = []
+        for push in session.takePushes() where push.first?.text == "invalidate" {
+            guard let names = push.last?.elements else { return nil }
+            keys += names.compactMap(\.bytes)
+        }
+        return keys
+    }
 
     /// Sends the connection's last command, whose reply is not RESP. `take` gets its bytes until it returns false.
     func stream(_ command: String, _ take: (UnsafeRawBufferPointer) throws -> Bool) throws {

@@ -2,7 +2,6 @@ import CommandKit
 import EventLoops
 import JSON
 import Primitives
-import RESP
 import RedisImport
 
 /// The clock of an import.
@@ -11,35 +10,21 @@ enum ImportClock {
     static var now: Double { Double(MonotonicClock.now().nanoseconds) / 1e9 }
 }
 
-/// Polls the source's replication offset over a separate connection.
-final class ImportProbe {
-    private let endpoint: RedisEndpoint
-    private var client: BlockingRedisClient?
-    /// Nil if the source does not report it.
-    private(set) var offset: Int64?
+/// Reports the progress and the result of an import.
+final class ImportReport {
+    /// What all feeds of an import have done.
+    struct Tally {
+        let keys: Int
+        let commands: Int
+        let refusals: [Refusals.Row]
 
-    init(_ endpoint: RedisEndpoint) { self.endpoint = endpoint }
-
-    func ask() {
-        do throws(ImportSocketError) {
-            if client == nil { client = try BlockingRedisClient(endpoint) }
-            let text = try client?.ask([["INFO", "replication"].map { Array($0.utf8) }], seconds: 1)[0].text ?? ""
-            let line = text.split(whereSeparator: \.isNewline).first { $0.hasPrefix("master_repl_offset:") }
-            offset = line.flatMap { Int64($0.dropFirst("master_repl_offset:".count)) }
-        } catch {
-            client = nil
+        init(snapshots: [SnapshotWriter], commands: [CommandWriter]) {
+            keys = snapshots.reduce(0) { $0 + $1.keys }
+            self.commands = commands.reduce(0) { $0 + $1.commands }
+            refusals = Refusals(merging: snapshots.map(\.refusals) + commands.map(\.refusals)).rows
         }
     }
 
-    /// Returns how much the source has written since `position`, or nil if that is not known.
-    func bytesBehind(_ position: ReplicationPosition?) -> Int? {
-        guard let offset, let position else { return nil }
-        return max(0, Int(offset - position.offset))
-    }
-}
-
-/// Reports the progress and the result of an import.
-final class ImportReport {
     /// All bytes that the source has sent.
     var bytes = 0
     /// True if a file ends within a command or a transaction.
@@ -52,6 +37,8 @@ final class ImportReport {
     private var last: (time: Double, bytes: Int, done: Int) = (ImportClock.now, 0, 0)
     private var lastLine = ImportClock.now
     private var wasReady = false
+    /// The masters of a Redis Cluster.
+    private var masters: [String] = []
 
     init(json: Bool) {
         isJSON = json
@@ -60,10 +47,15 @@ final class ImportReport {
 
     func note(_ text: String) { if !isJSON { terminal.line("-- \(text)") } }
 
+    func noteCluster(masters: [String]) {
+        self.masters = masters
+        note("the source is a Redis Cluster with \(masters.count) masters: \(masters.joined(separator: ", "))")
+    }
+
     /// Called once a second.
-    func show(_ snapshot: SnapshotWriter, _ commands: CommandWriter, isFollowing: Bool, isReady: Bool, behind: Int?) {
+    func show(_ tally: Tally, isFollowing: Bool, isReady: Bool, behind: Int?) {
         let now = ImportClock.now
-        let done = snapshot.keys + commands.commands
+        let done = tally.keys + tally.commands
         let seconds = max(0.001, now - last.time)
         let rate = Int(Double(done - last.done) / seconds)
         let byteRate = Int(Double(bytes - last.bytes) / seconds)
@@ -71,12 +63,12 @@ final class ImportReport {
         let lag = behind.map(String.init) ?? "null"
         if isJSON {
             return Output.line(
-                "{\"keys\":\(snapshot.keys),\"commands\":\(commands.commands),\"bytes\":\(bytes),"
+                "{\"keys\":\(tally.keys),\"commands\":\(tally.commands),\"bytes\":\(bytes),"
                     + "\"per_second\":\(rate),\"lag_bytes\":\(lag),\"ready\":\(isReady)}"
             )
         }
-        var text = "\(snapshot.keys) keys"
-        if isFollowing { text += ", \(commands.commands) commands" }
+        var text = "\(tally.keys) keys"
+        if isFollowing { text += ", \(tally.commands) commands" }
         text += ", \(rate)/s, \(SizeText.short(byteRate))/s"
         if isFollowing, let behind { text += ", \(SizeText.short(behind)) behind" }
         terminal.setFooter([String(text.prefix(Terminal.columns - 1))])
@@ -85,34 +77,50 @@ final class ImportReport {
             lastLine = now
             terminal.line(text)
         }
-        if isReady, !wasReady { note("caught up: stop the writers, move the clients here, and press Ctrl-C") }
+        if isReady, !wasReady { note("caught up: stop the writers, press Ctrl-C, and then move the clients here") }
         wasReady = wasReady || isReady
     }
 
-    /// `missing` is the number of bytes that the source has written since the last imported command.
-    func finish(_ snapshot: SnapshotWriter, _ commands: CommandWriter, missing: Int, failure: String? = nil) {
-        let refusals = snapshot.refusals.rows + commands.refusals.rows
-        isComplete = failure == nil && missing == 0 && refusals.isEmpty && !isTruncated
+    /// - Parameters:
+    ///   - comparison: nil if the import has failed before it.
+    ///   - lateWrites: the number of writes that the source has taken while the import was finishing.
+    ///   - missing: the number of bytes that the source has written since the last imported command.
+    func finish(
+        _ tally: Tally,
+        comparison: ComparisonResult? = nil,
+        lateWrites: Int = 0,
+        missing: Int = 0,
+        failure: String? = nil
+    ) {
+        let problem = failure ?? comparison?.failure
+        isComplete = problem == nil && missing == 0 && tally.refusals.isEmpty && !isTruncated
         let seconds = ((ImportClock.now - start) * 10).rounded() / 10
         if isJSON {
-            let error = failure.map { #","error":\#(json: $0)"# } ?? ""
-            let rows = refusals.map {
+            let error = problem.map { #","error":\#(json: $0)"# } ?? ""
+            let rows = tally.refusals.map {
                 #"{"reason":\#(json: $0.reason),"count":\#($0.count),"example":\#(json: $0.example)}"#
             }
+            let names = masters.map { "\(json: $0)" }.joined(separator: ",")
             return Output.line(
-                "{\"keys\":\(snapshot.keys),\"commands\":\(commands.commands),\"bytes\":\(bytes),"
+                "{\"keys\":\(tally.keys),\"commands\":\(tally.commands),\"bytes\":\(bytes),"
                     + "\"seconds\":\(seconds),\"complete\":\(isComplete),\"missing_bytes\":\(missing),"
-                    + "\"not_taken\":[\(rows.joined(separator: ","))]\(error)}"
+                    + "\"late_writes\":\(lateWrites),\"masters\":[\(names)],"
+                    + "\"not_taken\":[\(rows.joined(separator: ","))]\(comparison?.jsonMember ?? "")\(error)}"
             )
         }
         terminal.setFooter([])
         guard failure == nil else { return }
-        Output.line("\(snapshot.keys) keys and \(commands.commands) commands in \(seconds) s")
-        for row in refusals {
+        let origin = masters.isEmpty ? "" : " from \(masters.count) masters"
+        Output.line("\(tally.keys) keys and \(tally.commands) commands\(origin) in \(seconds) s")
+        for line in comparison?.lines ?? [] { Output.line(line) }
+        for row in tally.refusals {
             let example = row.example.isEmpty ? "" : ", for example \(row.example)"
             Output.line("not imported: \(row.reason), \(row.count) times\(example)")
         }
         if isTruncated { Output.line("the file ends within a command or a transaction, which was left out") }
+        if lateWrites > 0 {
+            Output.line("the source's writers have not stopped: what they write from now on is not imported")
+        }
         if missing > 0 {
             Output.line("the source has written \(missing) bytes since then, which were not imported")
         } else if isComplete {

@@ -9,7 +9,8 @@ final class ImportStop: Sendable {
     var count: Int { requests.withLock { $0 } }
 }
 
-/// One import from its beginning to its end: the loop that moves bytes between a source and a node.
+/// One import from its beginning to its end. It drives an `ImportFeed` for each source server until it is told to
+/// finish. Then it catches up, gives the keys their real expiries, and compares the cluster with the source.
 final class ImportRun {
     struct Settings {
         var source: ImportSource
@@ -23,491 +24,268 @@ final class ImportRun {
         var timeout = 60.0
     }
 
-    private enum Phase {
-        /// Nothing has been imported yet.
-        case beginning
-        case loading
-        /// The snapshot has been read, but its last keys are not acknowledged yet.
-        case settling
-        case following
-    }
-
-    private static let attempts = 5
+    /// How often the import catches up before it accepts that the source's writers have not stopped.
+    private static let rounds = 5
 
     private let settings: Settings
     private let stop: ImportStop
     private let report: ImportReport
     private let target: ImportTarget
-    private var source: any ImportInput
-    private var reader: SourceReader
-    private var translator: CommandTranslator
-    private var snapshot: SnapshotWriter
-    private var commands: CommandWriter
-    private var lanes: [ImportSocket] = []
-    private var follower: ImportSocket?
-    private var phase = Phase.beginning
-    private var progress: ImportProgress
-    /// True if the nodes have keys that the next snapshot may not have.
-    private var mustClear = false
-    /// True if the cluster contains keys that this import has written.
-    private var hasWritten = false
-    private var needsInput = true
+    private let ledger: ImportLedger
+    /// Nil unless the source is a Redis Cluster.
+    private let cluster: SourceCluster?
+    private let feeds: [ImportFeed]
     private var lastSecond = 0.0
-    /// When somebody last wrote to the source.
-    private var lastWrite = ImportClock.now
-    /// Tracks the replication offset that the source reports.
-    private var probe: ImportProbe?
-    /// The source's offset when the user asked to stop.
-    private var goal: Int64?
-    private var release = Release.later
-    private var failures = 0
-    private var backoff = SourceBackoff()
+    /// The sum of the feeds' writes, and when it last grew.
+    private var lastWrite = (count: 0, time: ImportClock.now)
+    /// True once all snapshots have been loaded. A request to stop then also waits for one that is loaded again.
+    private var hasFollowed = false
+    /// True once the feeds are closed.
+    private var isClosed = false
+    private var holdsExpiries: Bool
     private let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: 256 << 10, alignment: 16)
-
-    /// Whether keys have their real expiries; see `HeldExpiry`.
-    private enum Release {
-        case later
-        /// New commands carry their real expiries. Keys written before this offset may still have extended ones.
-        case begun(Int64, ExpiryRelease)
-        case done
-    }
-
-    private var isReleasing: Bool { if case .begun = release { true } else { false } }
-    private var isReleased: Bool { if case .done = release { true } else { false } }
 
     init(_ settings: Settings, stop: ImportStop, report: ImportReport) throws(ImportFailure) {
         self.settings = settings
         self.stop = stop
         self.report = report
+        holdsExpiries = settings.source.hasCommands
         target = try ImportTarget(settings.endpoints)
-        progress = ImportProgress(source: settings.source.name)
-        let found = try target.storedProgress()
-        let count = try target.countKeys()
-        if let found, found.source == progress.source {
-            progress = found
-            mustClear = true
-            report.note("an import from \(progress.source) was interrupted: resuming")
-        } else if found != nil || count > 0 {
-            guard settings.replaces else {
-                let what = found.map { "keys of an unfinished import from \($0.source)" } ?? "\(count) keys"
-                throw .target("the cluster has \(what). To delete all its keys first: --replace")
-            }
-            mustClear = true
-        }
-        if mustClear, !settings.source.isServer {
-            report.note("verifying \(progress.source) before deleting any keys")
+        cluster = if case .server(let endpoint) = settings.source { try SourceCluster(endpoint) } else { nil }
+        ledger = try ImportLedger(target, settings, layout: cluster?.layout, report: report)
+        if ledger.mustClear, !settings.source.isServer {
+            report.note("verifying \(settings.source.name) before deleting any keys")
             try settings.source.check(limit: settings.limit, stop)
         }
-        (source, reader) = try settings.source.open(from: progress.position, limit: settings.limit)
-        translator = CommandTranslator(holdsExpiries: progress.holdsExpiries, limit: settings.limit)
-        translator.database = progress.database
-        // An interrupted import may have written hash fields with expiries, so assume that it did.
-        translator.hasFieldDeadlines = progress.holdsExpiries
-        snapshot = SnapshotWriter(lanes: 0, holdsExpiries: false)
-        commands = CommandWriter(mark: progress)
-        if case .server(let endpoint) = settings.source { probe = ImportProbe(endpoint) }
+        let context = ImportFeed.Context(settings: settings, stop: stop, report: report, target: target, ledger: ledger)
+        let sources = cluster?.masters.map { ImportSource.server($0) } ?? [settings.source]
+        if cluster != nil { report.noteCluster(masters: sources.map(\.name)) }
+        var feeds: [ImportFeed] = []
+        for (index, source) in sources.enumerated() {
+            feeds.append(try ImportFeed(source, index: index, share: cluster?.layout.masters[index].share, context))
+        }
+        self.feeds = feeds
     }
 
     deinit { buffer.deallocate() }
 
-    /// Returns when everything is imported, or when the user has asked to stop.
+    /// Returns when everything is imported and compared. `report` then knows whether the result is complete.
     func run() throws(ImportFailure) {
-        while true {
-            do throws(ImportFailure) {
-                while try !turn() {}
-                try target.removeProgress()
-                probe?.ask()
-                return report.finish(snapshot, commands, missing: missing)
-            } catch {
-                do throws(ImportFailure) { try recover(from: error) } catch {
-                    report.finish(snapshot, commands, missing: missing, failure: error.reason)
-                    throw error
-                }
-            }
+        do throws(ImportFailure) {
+            try copy()
+            try finish()
+        } catch {
+            let failure = windUp(after: error)
+            report.finish(tally, failure: failure.reason)
+            throw failure
         }
     }
 
-    /// Runs one iteration of the loop. Returns true when the import is done.
-    private func turn() throws(ImportFailure) -> Bool {
-        try takeEvents()
-        try sendAndReceive()
-        if phase == .settling, snapshot.isIdle { try beginFollowing() }
+    // MARK: Turns
+
+    private var writes: Int { feeds.reduce(0) { $0 + $1.writes } }
+
+    private var tally: ImportReport.Tally {
+        ImportReport.Tally(snapshots: feeds.map(\.snapshot), commands: feeds.map(\.commands))
+    }
+
+    /// Moves the bytes that are there. If there are none, and `waits` is true, it waits a little for more.
+    private func turn(waits: Bool = true) throws(ImportFailure) {
+        for feed in feeds { try feed.advance() }
+        var polled = feeds.flatMap(\.requests)
+        poll(&polled, nfds_t(polled.count), !waits || feeds.contains(where: \.isReady) ? 0 : 50)
+        for feed in feeds { try feed.receive(buffer) }
+        hasFollowed = hasFollowed || feeds.allSatisfy(\.isFollowing)
         let now = ImportClock.now
-        if now - lastSecond >= 1 {
-            lastSecond = now
-            if settings.source.isServer { reader.acknowledge(commands.applied?.offset ?? 0) }
-            probe?.ask()
-            if isCaughtUp, reader.isReadingCommands { backoff.noteCaughtUp() }
-            report.show(
-                snapshot,
-                commands,
-                isFollowing: phase == .following,
-                isReady: isCaughtUp && isReleased,
-                behind: probe?.bytesBehind(commands.applied)
-            )
-        }
-        return try isAtEnd(now)
-    }
-
-    // MARK: Bytes
-
-    private func sendAndReceive() throws(ImportFailure) {
-        do throws(ImportSocketError) {
-            for (lane, socket) in lanes.enumerated() { try socket.send(&snapshot.lanes[lane].output) }
-            try follower?.send(&commands.session.output)
-        } catch {
-            throw .targetLost(error.description)
-        }
-        // If the source is lost after its snapshot, the snapshot is complete nevertheless.
-        let reads = needsInput && !source.isAtEnd && phase != .settling
-        let isReady = reads && source.socket == nil || !needsInput && hasCapacity || isReleasing && commands.isAnswered
-        var polled = (lanes + [follower].compactMap { $0 }).map { $0.request(reads: true) }
-        if let socket = source.socket { polled.append(socket.request(reads: reads)) }
-        poll(&polled, nfds_t(polled.count), isReady ? 0 : 50)
-        for (lane, socket) in lanes.enumerated() {
-            while let bytes = try received(socket) {
-                do throws(TargetFailure) {
-                    try snapshot.receive(bytes, lane: lane)
-                } catch {
-                    throw ImportFailure(error)
-                }
-            }
-        }
-        while let follower, let bytes = try received(follower) {
-            do throws(TargetFailure) { try commands.receive(bytes) } catch { throw ImportFailure(error) }
-        }
-        guard phase != .settling else { return }
-        try source.send(&reader.output)
-        guard reads, let bytes = try source.receive(buffer) else { return }
-        reader.feed(bytes)
-        report.bytes += bytes.count
-        needsInput = false
-    }
-
-    private func received(_ socket: ImportSocket) throws(ImportFailure) -> UnsafeRawBufferPointer? {
-        do throws(ImportSocketError) {
-            return try socket.receive(buffer)
-        } catch {
-            throw .targetLost(error.description)
-        }
-    }
-
-    // MARK: Events
-
-    private var hasCapacity: Bool {
-        switch phase {
-        case .beginning: true
-        case .loading: snapshot.hasCapacity
-        case .settling: false
-        case .following: commands.hasCapacity
-        }
-    }
-
-    private func takeEvents() throws(ImportFailure) {
-        while hasCapacity {
-            let event: SourceReader.Event?
-            do throws(SourceError) { event = try reader.next() } catch { throw ImportFailure(error) }
-            guard let event else {
-                needsInput = true
-                break
-            }
-            switch event {
-            case .fullCopy: try beginLoading()
-            case .resumed: try resume()
-            case .record(let record):
-                snapshot.write(record)
-                if record == .end { phase = .settling }
-            case .command(let words):
-                // An AOF file may have no snapshot.
-                if phase == .loading { try beginFollowing() }
-                backoff.noteCommand()
-                take(words)
-            }
-        }
-        // Keys get their expiries back between two transactions.
-        if phase == .following, commands.isAnswered { try releaseExpiries() }
-        commands.flush()
-    }
-
-    private func take(_ words: [[UInt8]]) {
-        if !commands.unknown.isEmpty { translator.unknown.formUnion(commands.unknown) }
-        switch translator.translate(words, now: Int64(time(nil)) * 1000) {
-        case .apply(let translated):
-            commands.append(translated, database: translator.database)
-            if !CommandTranslator.mayBeExpiry(words) { lastWrite = ImportClock.now }
-        case .refused(let name): commands.refuse(name, words)
-        case .ignored: break
-        case .acknowledge: reader.acknowledge(commands.applied?.offset ?? 0)
-        }
-        commands.advance(
-            to: reader.position,
-            database: translator.database,
-            isInTransaction: translator.isInTransaction
+        if writes != lastWrite.count { lastWrite = (writes, now) }
+        guard now - lastSecond >= 1 else { return }
+        if !isClosed { try watchSource() }
+        let lags = feeds.compactMap(\.bytesBehind)
+        report.show(
+            tally,
+            isFollowing: feeds.allSatisfy(\.isFollowing),
+            isReady: settings.source.isServer && feeds.allSatisfy(\.isCaughtUp),
+            behind: lags.count == feeds.count ? lags.reduce(0, +) : nil
         )
+        // A server that does not answer takes its time, which must leave a second for the others.
+        lastSecond = ImportClock.now
     }
 
-    // MARK: Phases
+    private func watchSource() throws(ImportFailure) {
+        for feed in feeds { feed.tick() }
+        guard let cluster else { return }
+        try cluster.refresh()
+        for (feed, master) in zip(feeds, cluster.masters) { feed.follow(master: master) }
+    }
 
-    private func beginLoading() throws(ImportFailure) {
-        // The next file of an AOF.
-        if phase == .following, !settings.source.isServer { return }
-        if phase == .loading { try finishLanes() }
-        progress = ImportProgress(source: settings.source.name)
-        progress.holdsExpiries = settings.source.hasCommands
-        if mustClear { try clearTarget() }
-        try target.write(progress)
-        mustClear = true
-        hasWritten = true
-        release = progress.holdsExpiries ? .later : .done
-        follower = nil
-        translator = CommandTranslator(holdsExpiries: progress.holdsExpiries, limit: settings.limit)
-        snapshot = SnapshotWriter(lanes: 4, holdsExpiries: progress.holdsExpiries)
-        lanes = []
-        for lane in snapshot.lanes.indices {
-            lanes.append(try connect())
-            if let login = target.endpoint.login { snapshot.lanes[lane].send(login, nil) }
+    /// Returns when the import is to finish.
+    private func copy() throws(ImportFailure) {
+        while stop.count == 0 {
+            try turn()
+            guard settings.source.isServer else {
+                if try feeds[0].hasReadAllFiles() { return }
+                continue
+            }
+            // A source only counts as idle while it is connected.
+            guard let seconds = settings.idleSeconds, ImportClock.now - lastWrite.time >= seconds else { continue }
+            if feeds.allSatisfy(\.isCaughtUp), try catchUp() { return }
         }
-        phase = .loading
+        guard settings.source.isServer else { throw ImportRun.stoppedEarly }
+        report.note("finishing once everything that the source has sent so far is imported")
+        _ = try catchUpWithWriters()
     }
 
-    /// Waits until no key is in flight, since it could otherwise arrive after the FLUSHALL.
-    private func finishLanes() throws(ImportFailure) {
-        phase = .settling
-        while !snapshot.isIdle { try sendAndReceive() }
-    }
+    private static let stoppedEarly = ImportFailure.source("the import was stopped before all keys were copied")
 
-    /// Called when the whole snapshot is stored. From here on, an interrupted import can resume.
-    private func beginFollowing() throws(ImportFailure) {
-        lanes = []
-        progress.position = reader.position
-        try target.write(progress)
-        commands = CommandWriter(mark: progress)
-        try connectFollower()
-        phase = .following
-        // The writes made during the snapshot have yet to arrive, so restart the idle timer.
-        lastWrite = ImportClock.now
-        report.note("the snapshot is loaded: \(snapshot.keys) keys")
-    }
-
-    /// The source resumes where the last connection, or the last import, left off.
-    private func resume() throws(ImportFailure) {
-        if phase == .beginning {
-            try connectFollower()
-            release = progress.holdsExpiries ? .later : .done
+    /// Imports everything that the source has written by now. Returns true if that was nothing but expiry.
+    private func catchUp() throws(ImportFailure) -> Bool {
+        let before = writes
+        for feed in feeds { feed.resetGoal() }
+        while feeds.count(where: { !$0.hasReachedGoal() }) > 0 {
+            guard stop.count < (hasFollowed ? 2 : 1) else { throw ImportRun.stoppedEarly }
+            try turn()
         }
-        hasWritten = true
-        phase = .following
+        return writes == before
     }
 
-    private func connect() throws(ImportFailure) -> ImportSocket {
-        do throws(ImportSocketError) {
-            return try ImportSocket(target.endpoint)
-        } catch {
-            throw .targetLost(error.description)
+    /// Catches up until nothing more has been written, and then returns true. Returns false if the writers go on, but
+    /// the import is less than a second behind them.
+    private func catchUpWithWriters() throws(ImportFailure) -> Bool {
+        for round in 1... {
+            let start = ImportClock.now
+            if try catchUp() { return true }
+            if round >= ImportRun.rounds, ImportClock.now - start < 1 { break }
         }
+        return false
     }
 
-    private func connectFollower() throws(ImportFailure) {
-        follower = try connect()
-        if let login = target.endpoint.login { commands.session.send(login, .preparation) }
-    }
-
-    private var hasFieldDeadlines: Bool { snapshot.hasFieldDeadlines || translator.hasFieldDeadlines }
-
-    /// Once the import has caught up, restores the real expiries of the next batch of keys.
-    private func releaseExpiries() throws(ImportFailure) {
-        switch release {
-        case .later where isCaughtUp:
-            translator.holdsExpiries = false
-            release = .begun(reader.position?.offset ?? 0, ExpiryRelease(includesFields: hasFieldDeadlines))
-        case .begun(let offset, var walk):
-            let hasReached = reader.position == nil ? commands.isIdle : commands.applied?.offset ?? 0 >= offset
-            guard hasReached else { return }
-            let isDone = try target.advance(&walk, written: commands.commands)
-            release = .begun(offset, walk)
-            guard isDone else { return }
-            commands.mark.holdsExpiries = false
-            release = .done
-        default: break
+    /// Returns once the nodes have answered everything that was taken from the source.
+    private func settle() throws(ImportFailure) {
+        for feed in feeds { feed.isPaused = true }
+        defer { for feed in feeds { feed.isPaused = false } }
+        while !feeds.allSatisfy(\.isIdle) {
+            // The second request to stop still restores the expiries. The third is for a node that does not answer.
+            guard stop.count < 3 else { throw .target("the import was stopped while it waited for a node") }
+            try turn()
         }
     }
 
     // MARK: The end
 
-    /// True if the cluster has everything except the source's most recent writes.
-    private var isCaughtUp: Bool {
-        guard phase == .following, needsInput else { return false }
-        guard settings.source.isServer else { return source.isAtEnd && source.isLast && commands.isIdle }
-        return probe?.bytesBehind(commands.applied) ?? 0 < 1 << 20
-    }
-
-    /// The bytes that the source has written since the last imported command.
-    private var missing: Int {
-        let behind = probe?.bytesBehind(commands.applied) ?? 0
+    private func finish() throws(ImportFailure) {
+        let writesBefore = writes
+        try releaseExpiries()
+        report.note("comparing the cluster with the source")
+        var comparison = ComparisonResult()
+        try withAnyNode { () throws(ImportFailure) in comparison = try compare() }
+        let isQuiet = try catchUpWithWriters()
+        try cluster?.verify()
+        close()
+        try settle()
+        try withAnyNode { () throws(ImportFailure) in try ledger.remove() }
+        if !isQuiet { for feed in feeds { feed.probe?.readOffset() } }
         // A server that nobody writes to still sends PING.
-        return behind < 64 ? 0 : behind
+        let missing = isQuiet ? 0 : feeds.compactMap(\.bytesBehind).filter { $0 >= 64 }.reduce(0, +)
+        report.finish(tally, comparison: comparison, lateWrites: writes - writesBefore, missing: missing)
     }
 
-    private func isAtEnd(_ now: Double) throws(ImportFailure) -> Bool {
-        guard settings.source.isServer else { return try isFileAtEnd() }
-        guard stop.count > 0 else {
-            guard let seconds = settings.idleSeconds, now - lastWrite >= seconds else { return false }
-            // A source only counts as idle while it is connected.
-            guard reader.isReadingCommands, isReleased, isCaughtUp, commands.isIdle else { return false }
-            // The last probe may predate the last write.
-            probe?.ask()
-            return missing == 0
-        }
-        guard phase == .following else { throw .source("the import was stopped before all keys were copied") }
-        if goal == nil {
-            probe?.ask()
-            goal = probe?.offset ?? reader.position?.offset ?? 0
-            report.note("finishing once everything that the source has sent so far is imported")
-        }
-        guard let applied = commands.applied?.offset, applied >= goal ?? 0, isReleased else {
-            return stop.count > 1
-        }
-        return true
-    }
-
-    private func isFileAtEnd() throws(ImportFailure) -> Bool {
-        guard stop.count == 0 else { throw .source("the import was stopped before all keys were copied") }
-        guard source.isAtEnd, needsInput, phase != .settling else { return false }
-        // The first file of an AOF is empty if the server has begun without keys.
-        if phase == .following || phase == .beginning, reader.isAtBoundary, try source.openNext() {
-            reader = SourceReader(limit: settings.limit)
-            translator.database = 0
-            return false
-        }
-        guard phase == .following else { throw .source("the file ends too early") }
-        if !reader.isAtBoundary || commands.openCount > 0 { report.isTruncated = true }
-        return commands.isIdle && isReleased
-    }
-
-    // MARK: Lost connections
-
-    private func recover(from failure: ImportFailure) throws(ImportFailure) {
-        do throws(ImportFailure) {
-            switch failure {
-            case .source(let reason) where phase == .following && !settings.source.isServer:
-                try drain()
-                report.note("the import is incomplete: the cluster keeps the commands that were read")
-                throw .source(reason)
-            case .source, .target: throw failure
-            case .sourceLost(let reason): try findSource(reason)
-            case .targetLost(let reason) where phase == .following: try findTarget(reason)
-            case .targetLost(let reason), .mustRestart(let reason):
-                failures += 1
-                guard failures < ImportRun.attempts else { throw .target(reason) }
-                report.note("\(reason): restarting the import")
-                try findTarget(nil)
-                phase = .beginning
-                lanes = []
-                follower = nil
-                try findSource(nil)
+    /// Gives all keys their real expiries; see `HeldExpiry`.
+    private func releaseExpiries() throws(ImportFailure) {
+        while feeds.count(where: { !$0.stopHoldingExpiries() }) > 0 { try turn() }
+        try settle()
+        guard holdsExpiries else { return }
+        report.note("restoring the expiry times")
+        try withAnyNode { () throws(ImportFailure) in
+            try settle()
+            try ledger.noteRelease(feeds.map(\.progress))
+            var walk = ExpiryRelease(includesFields: feeds.contains(where: \.hasFieldDeadlines))
+            while try !target.advance(&walk, written: writes) {
+                try turn(waits: false)
+                try settle()
             }
+        }
+        holdsExpiries = false
+    }
+
+    private func compare() throws(ImportFailure) -> ComparisonResult {
+        let source: any ComparedSide
+        if settings.source.isServer {
+            let layout = cluster?.layout
+            source = ServerKeys("the source", servers: feeds.map(ImportRun.questions)) { layout?.master(of: $0) ?? 0 }
+        } else if let keys = feeds[0].fileKeys {
+            source = keys
+        } else {
+            var result = ComparisonResult()
+            result.unchecked = [
+                "counts, values and deadlines, because an AOF has commands, and no result to compare with"
+            ]
+            return result
+        }
+        do {
+            var result = try Comparison.run(source: source, target: target.keys(hiding: ledger.keys)) {
+                _ = try self.catchUp()
+                return []
+            } step: {
+                guard self.stop.count < 2 else { throw ImportFailure.source("the comparison was stopped") }
+                try self.turn(waits: false)
+            }
+            if source.isFile { result.unchecked.append("what the old server has stored since it wrote the file") }
+            return result
         } catch {
-            // The next node may be unable to tell which commands took effect.
-            if case .targetLost = failure, case .mustRestart = error { return try recover(from: error) }
+            throw error as? ImportFailure ?? .target("\(error)")
+        }
+    }
+
+    /// Asks the server of a feed, with a second attempt over a new connection.
+    private static func questions(_ feed: ImportFeed) -> ServerKeys.Server {
+        { commands in
+            guard let probe = feed.probe else { preconditionFailure("a server has a probe") }
+            if let replies = try? probe.ask(commands, seconds: 30) { return replies }
+            do { return try probe.ask(commands, seconds: 30) } catch {
+                throw Unanswered("\(probe.endpoint.name): \(error)")
+            }
+        }
+    }
+
+    /// Repeats `work` on another node if its node fails.
+    private func withAnyNode(_ work: () throws(ImportFailure) -> Void) throws(ImportFailure) {
+        do { try work() } catch {
+            guard case .targetLost(let reason) = error else { throw error }
+            report.note("lost the connection to a node: \(reason)")
+            try target.reconnect(within: settings.timeout, stop, then: work)
+        }
+    }
+
+    private func close() {
+        isClosed = true
+        for feed in feeds { feed.close() }
+    }
+
+    // MARK: Failures
+
+    /// Leaves the cluster with a usable copy, or without keys. Returns the failure, with what the user needs to know.
+    private func windUp(after failure: ImportFailure) -> ImportFailure {
+        close()
+        guard feeds.contains(where: \.hasWritten) else { return failure }
+        guard feeds.allSatisfy(\.isWhole) else {
             rollBack()
-            throw error
+            return failure
         }
-    }
-
-    /// Reconnects to the source. If `reason` is nil, the import restarts from scratch.
-    private func findSource(_ reason: String?) throws(ImportFailure) {
-        let isFollowing = phase == .following && reason != nil
-        if let reason {
-            report.note("lost the connection to the source: \(reason)")
-            switch backoff.connectionLost(reason, wasFullSync: reader.isFullSync) {
-            case .giveUp(let text): try giveUp(text, isFollowing: isFollowing)
-            case .retry(let seconds):
-                let end = ImportClock.now + seconds
-                while ImportClock.now < end, stop.count == 0 { usleep(50_000) }
-            }
+        if case .source(let reason) = failure, (try? releaseExpiries()) != nil {
+            return .source(
+                "\(reason). The cluster keeps what was imported. The same command deletes it and starts over"
+            )
         }
-        let position = isFollowing ? reader.position : phase == .beginning && reason != nil ? progress.position : nil
-        let end = ImportClock.now + settings.timeout
-        while ImportClock.now < end, stop.count == 0 {
-            do throws(ImportFailure) {
-                (source, reader) = try settings.source.open(from: position, limit: settings.limit)
-                needsInput = true
-                return
-            } catch {
-                guard case .sourceLost = error else { throw error }
-                usleep(500_000)
-            }
-        }
-        try giveUp("the source has stopped responding", isFollowing: isFollowing)
+        if holdsExpiries { report.note("the imported keys do not expire until the same command has run to its end") }
+        return failure
     }
 
-    private func giveUp(_ reason: String, isFollowing: Bool) throws(ImportFailure) -> Never {
-        guard isFollowing else { throw .source(reason) }
-        try drain()
-        throw .source(
-            "\(reason). Everything that it sent was imported and is usable. If the source "
-                + "returns, the same command resumes from here"
-        )
-    }
-
-    /// Applies the commands that were received before the source disappeared.
-    private func drain() throws(ImportFailure) {
-        probe = nil
-        needsInput = true
-        while !commands.isIdle { try exchangeCommands() }
-        translator.holdsExpiries = false
-        var walk = ExpiryRelease(includesFields: hasFieldDeadlines)
-        while try !target.advance(&walk, written: 0) {}
-        progress = commands.mark
-        progress.position = commands.applied
-        progress.holdsExpiries = false
-        try target.write(progress)
-    }
-
-    private func exchangeCommands() throws(ImportFailure) {
-        commands.flush()
-        do throws(ImportSocketError) { try follower?.send(&commands.session.output) } catch {
-            throw .target(error.description)
-        }
-        var polled = [follower].compactMap { $0?.request(reads: true) }
-        poll(&polled, nfds_t(polled.count), 50)
-        while let follower, let bytes = try received(follower) {
-            do throws(TargetFailure) { try commands.receive(bytes) } catch { throw ImportFailure(error) }
-        }
-    }
-
-    /// Reconnects to any node, and reads the import's progress from it.
-    private func findTarget(_ reason: String?) throws(ImportFailure) {
-        if let reason { report.note("lost the connection to a node: \(reason)") }
-        let end = ImportClock.now + settings.timeout
-        while true {
-            do throws(ImportFailure) {
-                try target.reconnect()
-                let found = try target.storedProgress()
-                guard reason != nil else { return }
-                do throws(TargetFailure) { try commands.reconnect(found: found) } catch { throw ImportFailure(error) }
-                return try connectFollower()
-            } catch {
-                if case .mustRestart = error { throw error }
-                guard ImportClock.now < end, stop.count < 2 else { throw error }
-                usleep(500_000)
-            }
-        }
-    }
-
-    /// Deletes all keys, and the function libraries that the last snapshot created.
-    private func clearTarget() throws(ImportFailure) {
-        _ = try target.ask("FLUSHALL")
-        // The node may have refused one of them, or have lost its answer.
-        for name in snapshot.libraries { _ = try? target.ask("FUNCTION", "DELETE", name) }
-    }
-
-    /// Rolls back an import that failed before its snapshot was complete.
     private func rollBack() {
-        guard hasWritten, phase != .following else { return }
+        // Nothing may be in flight, since it could otherwise arrive after the FLUSHALL.
+        let end = ImportClock.now + settings.timeout
+        while !feeds.allSatisfy(\.isAnswered), ImportClock.now < end, stop.count < 2 { try? turn() }
         do throws(ImportFailure) {
-            if phase == .loading { try finishLanes() }
-            try clearTarget()
+            try ledger.clear(feeds.reduce([]) { $0.union($1.libraries) })
             report.note("the cluster has no keys: the partial import was deleted")
         } catch {
             report.note("some imported keys remain: run the same command to delete them and start over")

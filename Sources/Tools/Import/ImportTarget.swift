@@ -1,3 +1,4 @@
+import Glibc
 import RESP
 import RedisImport
 
@@ -27,47 +28,98 @@ final class ImportTarget {
     /// The connected node, which also receives the keys.
     var endpoint: RedisEndpoint { client.endpoint }
 
-    func reconnect() throws(ImportFailure) { client = try ImportTarget.connect(endpoints) }
+    /// Connects to any node and runs `work`, again and again until both succeed.
+    func reconnect(within seconds: Double, _ stop: ImportStop, then work: () throws(ImportFailure) -> Void)
+        throws(ImportFailure)
+    {
+        let end = ImportClock.now + seconds
+        while true {
+            var isConnected = false
+            do throws(ImportFailure) {
+                client = try ImportTarget.connect(endpoints)
+                isConnected = true
+                return try work()
+            } catch {
+                let isTemporary = if case .targetLost = error { true } else { !isConnected }
+                guard isTemporary, ImportClock.now < end, stop.count < 2 else { throw error }
+                usleep(500_000)
+            }
+        }
+    }
+
+    /// Makes another connection to the node, which has not logged in yet.
+    func openSocket() throws(ImportFailure) -> ImportSocket {
+        do { return try ImportSocket(endpoint) } catch { throw .targetLost(error.description) }
+    }
 
     func ask(_ words: String...) throws(ImportFailure) -> RESPValue {
         try ask([words.map { Array($0.utf8) }])[0]
     }
 
     private func ask(_ commands: [[[UInt8]]]) throws(ImportFailure) -> [RESPValue] {
-        let replies: [RESPValue]
-        do throws(ImportSocketError) {
-            replies = try client.ask(commands)
-        } catch {
-            throw .targetLost(error.description)
-        }
+        let replies = try exchange(commands)
         if let error = replies.lazy.compactMap(\.errorText).first(where: { !$0.hasPrefix("WRONGTYPE") }) {
-            if error.hasPrefix("LOADING") || error.hasPrefix("CLUSTERDOWN") { throw .targetLost(error) }
             throw .target("\(endpoint.name) has answered: \(error)")
+        }
+        return replies
+    }
+
+    private func ask(_ commands: [[[UInt8]]], in database: Int) throws(ImportFailure) -> [RESPValue] {
+        Array(try ask([ImportTarget.select(database)] + commands).dropFirst())
+    }
+
+    private static func select(_ database: Int) -> [[UInt8]] { ["SELECT", String(database)].map { Array($0.utf8) } }
+
+    /// Returns the errors too, except for those of a node that cannot serve at the moment.
+    private func exchange(_ commands: [[[UInt8]]]) throws(ImportFailure) -> [RESPValue] {
+        let replies: [RESPValue]
+        do { replies = try client.ask(commands) } catch { throw .targetLost(error.description) }
+        if let error = replies.lazy.compactMap(\.errorText).first(where: TargetFailure.isTemporary) {
+            throw .targetLost(error)
         }
         return replies
     }
 
     // MARK: Keys
 
+    func keyCounts() throws(ImportFailure) -> [Int: KeyCounts] {
+        KeyCounts.parse(try ask("INFO", "keyspace").text ?? "")
+    }
+
     /// The number of keys, without the import's own.
     func countKeys() throws(ImportFailure) -> Int {
         let own = try storedProgress() == nil ? 0 : 1
-        let databases = ExpiryRelease.databases(try ask("INFO", "keyspace").text ?? "")
-        return databases.reduce(-own) { $0 + $1.keys }
+        return try keyCounts().values.reduce(-own) { $0 + $1.keys }
     }
 
-    func storedProgress() throws(ImportFailure) -> ImportProgress? {
-        try ask([["SELECT", "0"].map { Array($0.utf8) }, [Array("GET".utf8), ImportProgress.key]])[1].text
-            .flatMap { ImportProgress($0) }
+    /// The cluster as a side of a comparison.
+    func keys(hiding hidden: [[UInt8]]) -> ServerKeys {
+        let server: ServerKeys.Server = { Array(try self.exchange([ImportTarget.select(0)] + $0).dropFirst()) }
+        return ServerKeys("the cluster", servers: [server], hiding: hidden)
     }
 
-    func write(_ progress: ImportProgress) throws(ImportFailure) {
-        _ = try ask([["SELECT", "0"].map { Array($0.utf8) }, progress.command])
+    /// Removes those keys of one page of a scan that `isChosen` picks. Returns the next cursor, or nil at the end.
+    func removeKeys(in database: Int, from cursor: String, where isChosen: ([UInt8]) -> Bool) throws(ImportFailure)
+        -> String?
+    {
+        let page = try ask([["SCAN", cursor, "COUNT", "2000"].map { Array($0.utf8) }], in: database)[0].elements ?? []
+        guard page.count == 2, let next = page[0].text else { throw .target("\(endpoint.name) does not answer SCAN") }
+        let keys = (page[1].elements ?? []).compactMap(\.bytes).filter(isChosen)
+        _ = try ask(keys.map { [Array("UNLINK".utf8), $0] }, in: database)
+        return next == "0" ? nil : next
     }
 
-    func removeProgress() throws(ImportFailure) {
-        _ = try ask([["SELECT", "0"].map { Array($0.utf8) }, [Array("DEL".utf8), ImportProgress.key]])
+    // MARK: Progress
+
+    func storedProgress(_ key: [UInt8] = ImportProgress.key) throws(ImportFailure) -> ImportProgress? {
+        var progress = try ask([[Array("GET".utf8), key]], in: 0)[0].text.flatMap { ImportProgress($0) }
+        progress?.key = key
+        return progress
     }
+
+    func write(_ progress: ImportProgress) throws(ImportFailure) { _ = try ask([progress.command], in: 0) }
+
+    func remove(_ key: [UInt8]) throws(ImportFailure) { _ = try ask([[Array("DEL".utf8), key]], in: 0) }
 
     // MARK: Expiries
 

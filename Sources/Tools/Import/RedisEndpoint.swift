@@ -23,6 +23,8 @@ package struct RedisEndpoint: Sendable {
     var port: Int
     var user = ""
     var password = ""
+    /// The database that a `BlockingRedisClient` selects.
+    let database: Int
     /// Nil: the connection has no TLS.
     var tls: TLSFiles?
 
@@ -31,6 +33,7 @@ package struct RedisEndpoint: Sendable {
         port = url.port
         user = url.user
         password = url.password
+        database = url.database
         guard url.isTLS else { return }
         // The parameter names are those of redis-py.
         func file(_ name: String) -> String { url.parameters.first { $0.name == name }?.value ?? "" }
@@ -39,6 +42,22 @@ package struct RedisEndpoint: Sendable {
             certificate: file("ssl_certfile"),
             key: file("ssl_keyfile")
         )
+    }
+
+    /// A server of which all databases are read or replaced. A URL that names one of them, even database 0, is refused:
+    /// its author expects the others to be left alone.
+    package init(wholeServer text: String) throws(RedisURL.Malformed) {
+        let url = try RedisURL(text)
+        // Lettuce calls the parameter `database`.
+        if let number = url.namedDatabase.map(String.init)
+            ?? url.parameters.first(where: { $0.name == "database" })?.value
+        {
+            throw RedisURL.Malformed(
+                reason: "names database \(number), but import and export work on all databases of a server. "
+                    + "If that is what you want, leave the number out"
+            )
+        }
+        self.init(url)
     }
 
     /// One of the servers of Redis mode, which all have the login of `url`.

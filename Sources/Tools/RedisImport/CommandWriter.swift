@@ -182,7 +182,7 @@ package struct CommandWriter {
 
     private mutating func note(_ error: String, _ name: String, _ key: [UInt8]) throws(TargetFailure) {
         if let failure = TargetFailure.of(error) { throw failure }
-        if CommandWriter.isAboutExpiredKey(error) { return }
+        if CommandWriter.isHarmless(error) { return }
         if error.hasPrefix("ERR unknown command") {
             unknown.insert(name)
             refusals.add(name, key)
@@ -192,11 +192,10 @@ package struct CommandWriter {
     }
 
     /// A key that the source changed just before its expiry may have expired here. The source will delete it, too, so
-    /// nothing is missing.
-    private static func isAboutExpiredKey(_ error: String) -> Bool {
-        ["ERR no such key", "ERR The XGROUP subcommand requires the key to exist", "NOGROUP"].contains {
-            error.hasPrefix($0)
-        }
+    /// nothing is missing. And each master of a Redis Cluster deletes its own copy of a library.
+    private static func isHarmless(_ error: String) -> Bool {
+        ["ERR no such key", "ERR The XGROUP subcommand requires the key to exist", "NOGROUP", "ERR Library not found"]
+            .contains { error.hasPrefix($0) }
     }
 
     private mutating func complete(_ batch: Step) {

@@ -53,6 +53,12 @@ package struct CopiedKeys {
         return written.matches(found, at: time)
     }
 
+    /// Whether somebody has written the key since the export last copied it. Expiry by `time` does not count.
+    package func isNews(_ key: KeyDigest, at time: Int64) -> Bool {
+        guard key.value == nil else { return !contains(key, at: time) }
+        return values[key.name]?.hasExpired(at: time) == false
+    }
+
     /// Forgets a key. After a restart of the target, the export copies these digests, and removes each key that it
     /// finds on the target. The keys that remain in the copy are those that the target lacks.
     package mutating func remove(_ key: KeyDigest) { values[key.name] = nil }

@@ -1,7 +1,7 @@
 import Primitives
 import RESP
 
-/// Restores the real expiry times of keys and hash fields once an import has caught up; see `HeldExpiry`.
+/// Restores the real expiry times of keys and hash fields at the end of an import; see `HeldExpiry`.
 ///
 /// It scans all keys of a node in steps. No writes may happen between the requests of one step.
 package struct ExpiryRelease {
@@ -45,7 +45,7 @@ package struct ExpiryRelease {
         if !hashes.isEmpty { return try releaseFields(ask) }
         guard let numbers = databases else {
             let text = try ask([ExpiryRelease.words("INFO", "keyspace")]).first?.text ?? ""
-            databases = ExpiryRelease.databases(text).filter { $0.expiries > 0 || includesFields }.map(\.number)[...]
+            databases = KeyCounts.parse(text).filter { $0.value.expiring > 0 || includesFields }.keys.sorted()[...]
             cursor = ExpiryRelease.zero
             released = 0
             writtenBefore = written
@@ -136,13 +136,5 @@ package struct ExpiryRelease {
 
     private static func command(_ name: String, _ key: [UInt8], _ time: [[UInt8]], _ fields: [[UInt8]]) -> [[UInt8]] {
         [Array(name.utf8), key] + time + words("FIELDS", String(fields.count)) + fields
-    }
-
-    /// Reads the section `keyspace` of INFO.
-    package static func databases(_ text: String) -> [(number: Int, keys: Int, expiries: Int)] {
-        text.split(whereSeparator: \.isNewline).filter { $0.hasPrefix("db") }.compactMap { line in
-            let numbers = line.split { !$0.isNumber }.compactMap { Int($0) }
-            return numbers.count < 3 ? nil : (numbers[0], numbers[1], numbers[2])
-        }
     }
 }

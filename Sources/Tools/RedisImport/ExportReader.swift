@@ -6,6 +6,8 @@ package struct ExportReader {
     package private(set) var isComplete = false
     /// The name of the first stream that a server with short back lengths (`BackLength`) cannot read from this file.
     package private(set) var ambiguousStream: [UInt8]?
+    /// What the file holds, for comparing it with the cluster.
+    package let contents = FileKeys()
     /// The line that precedes the file. Nil once it has been read.
     private var header: [UInt8]? = []
     private var file = RDBFileReader(limit: 4 << 20)
@@ -20,6 +22,7 @@ package struct ExportReader {
         do throws(RDBFileError) {
             while let event = try file.next() {
                 if ambiguousStream == nil { ambiguousStream = ExportReader.ambiguousStream(in: event) }
+                contents.take(event)
                 switch event {
                 case .value, .completed, .refused(_, .some, _): keys += 1
                 case .end: isComplete = true

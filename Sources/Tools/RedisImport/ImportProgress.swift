@@ -3,10 +3,12 @@ import Primitives
 import RESP
 
 /// The key in which an import records its progress. It exists from the first imported key until the import succeeds, so
-/// that an interrupted import can be detected.
+/// that an interrupted import can be detected. Each master of a Redis Cluster has another such key.
 package struct ImportProgress: Equatable, Sendable {
     package static let key = Array("vencejo:import".utf8)
 
+    /// The name of the key that holds this progress.
+    package var key = ImportProgress.key
     /// The address of the server or the path of the file.
     package var source: String
     /// The position up to which commands are applied. Nil until the snapshot is complete.
@@ -33,12 +35,12 @@ package struct ImportProgress: Equatable, Sendable {
     }
 
     /// The command that writes the key.
-    package var command: [[UInt8]] { [Array("SET".utf8), ImportProgress.key, Array(text.utf8)] }
+    package var command: [[UInt8]] { [Array("SET".utf8), key, Array(text.utf8)] }
 }
 
 /// Expiries during an import. A Redis replica expires nothing by itself, because the master may still extend the TTL of
-/// a key that has expired for the replica. An import therefore adds centuries to all expiries until it has caught up.
-/// If a key expires, the source sends a DEL.
+/// a key that has expired for the replica. An import therefore adds centuries to all expiries until it ends: it may
+/// fall behind at any moment. If a key expires, the source sends a DEL.
 package struct HeldExpiry: Sendable {
     package static let keys = HeldExpiry(delay: 1 << 50, reach: 1 << 49, latest: .max)
     /// For fields of hashes, whose deadlines must be below 1 << 46.
@@ -46,7 +48,7 @@ package struct HeldExpiry: Sendable {
 
     let delay: Int64
     /// Later times are not held back, because no import takes that long.
-    private let reach: Int64
+    let reach: Int64
     /// The latest time that nodes accept.
     let latest: Int64
 

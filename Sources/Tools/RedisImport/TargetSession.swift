@@ -97,14 +97,17 @@ package struct Refusals: Equatable, Sendable {
 
     package init() {}
 
+    package init(merging lists: [Refusals]) { for row in lists.flatMap(\.rows) { add(row) } }
+
     package var isEmpty: Bool { rows.isEmpty }
 
     package mutating func add(_ reason: String, _ example: [UInt8]) {
-        if let index = rows.firstIndex(where: { $0.reason == reason }) {
-            rows[index].count += 1
-        } else {
-            rows.append(Row(reason: reason, count: 1, example: String(decoding: example.prefix(64), as: UTF8.self)))
-        }
+        add(Row(reason: reason, count: 1, example: String(decoding: example.prefix(64), as: UTF8.self)))
+    }
+
+    private mutating func add(_ row: Row) {
+        guard let index = rows.firstIndex(where: { $0.reason == row.reason }) else { return rows.append(row) }
+        rows[index].count += row.count
     }
 }
 
@@ -125,5 +128,7 @@ extension TargetFailure {
     }
 
     /// True if the command was definitely not executed because there was no quorum.
-    static func isTemporary(_ error: String) -> Bool { error.hasPrefix("LOADING") || error.hasPrefix("CLUSTERDOWN") }
+    package static func isTemporary(_ error: String) -> Bool {
+        error.hasPrefix("LOADING") || error.hasPrefix("CLUSTERDOWN")
+    }
 }

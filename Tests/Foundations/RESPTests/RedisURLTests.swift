@@ -5,7 +5,8 @@ import Testing
     @Test("the default, credentials, rediss, database and address forms")
     func parts() throws {
         let plain = try RedisURL("redis://localhost:6379/0")
-        #expect(plain == RedisURL())
+        #expect(plain.namedDatabase == 0 && plain.host == "localhost" && plain.port == 6379)
+        #expect(try RedisURL("redis://localhost:6379/") == RedisURL())
         #expect(try RedisURL("redis://h:65535/65535").database == 65535)
         #expect(try RedisURL("redis://") == RedisURL())
         let full = try RedisURL("rediss://ann:p%40ss%3a%2F@cache.example:7001/12")

@@ -1,5 +1,6 @@
 import CommandKit
 import JSON
+import RedisImport
 
 /// Runs `vencejo export --follow`, which keeps copying a cluster's changed keys to a Redis server. The work is done by
 /// a `FollowRun`, on a thread of its own.
@@ -37,6 +38,8 @@ package enum FollowJob {
 final class FollowReport {
     /// The number of copies so far. A key that was copied twice counts twice.
     var copied = 0
+    /// The result of the last comparison, as long as nobody has written since.
+    var comparison: ComparisonResult?
     private let isJSON: Bool
     private let terminal: Terminal
     /// When a line of progress was last printed. Output that is not interactive gets one every 10 seconds.
@@ -56,7 +59,7 @@ final class FollowReport {
     ///   - waiting: the number of keys that are queued for copying.
     ///   - lag: for how many seconds the oldest of those keys has waited.
     ///   - isScanningAllKeys: the export is still going through all keys, rather than only the changed ones.
-    func show(waiting: Int, lag: Double, isScanningAllKeys: Bool, isEqual: Bool) {
+    func show(waiting: Int, lag: Double, isScanningAllKeys: Bool, isComparing: Bool, isEqual: Bool) {
         let milliseconds = Int(lag * 1000)
         if isJSON {
             return Output.line(
@@ -64,9 +67,8 @@ final class FollowReport {
                     + #""in_pass":\#(isScanningAllKeys),"equal":\#(isEqual)}"#
             )
         }
-        let text =
-            "\(copied) keys copied, \(waiting) waiting, "
-            + (isScanningAllKeys ? "going through all keys" : isEqual ? "equal" : "\(milliseconds) ms behind")
+        let state = isComparing ? "comparing" : isEqual ? "equal" : "\(milliseconds) ms behind"
+        let text = "\(copied) keys copied, \(waiting) waiting, \(isScanningAllKeys ? "going through all keys" : state)"
         terminal.setFooter([String(text.prefix(Terminal.columns - 1))])
         if !terminal.isInteractive, ImportClock.now - lastLine >= 10 {
             lastLine = ImportClock.now
@@ -80,9 +82,11 @@ final class FollowReport {
         terminal.setFooter([])
         if isJSON {
             let error = failure.map { #","error":\#(json: $0)"# } ?? ""
-            Output.line(#"{"copied":\#(copied),"complete":\#(failure == nil)\#(error)}"#)
-        } else if failure == nil {
-            Output.line("both sides are equal, after \(copied) copies of keys")
+            let compared = comparison?.jsonMember ?? ""
+            Output.line(#"{"copied":\#(copied),"complete":\#(failure == nil)\#(compared)\#(error)}"#)
+        } else {
+            for line in comparison?.lines ?? [] { Output.line(line) }
+            if failure == nil { Output.line("both sides are equal, after \(copied) copies of keys") }
         }
         if let failure { Output.error("vencejo: the export failed: \(failure)") }
     }

@@ -24,9 +24,12 @@ extension BlockingRedisClient {
                     + "If you raised that to stop the writers, run CONFIG SET min-replicas-to-write 0 there"
             )
         }
-        let isTemporary = ["LOADING", "TRYAGAIN", "BUSY ", "READONLY", "MASTERDOWN"].contains { error.hasPrefix($0) }
-        throw isTemporary
+        throw Self.isTemporary(error)
             ? .interrupted("\(endpoint.name): \(error)") : .fatal("\(endpoint.name) has answered: \(error)")
+    }
+
+    private static func isTemporary(_ error: String) -> Bool {
+        ["LOADING", "TRYAGAIN", "BUSY ", "READONLY", "MASTERDOWN"].contains { error.hasPrefix($0) }
     }
 
     func require(_ words: String...) throws(FollowFailure) -> RESPValue {
@@ -46,8 +49,30 @@ extension BlockingRedisClient {
 
     /// The number of keys in each database that has any.
     func keyCounts() throws(FollowFailure) -> [Int: Int] {
-        let databases = ExpiryRelease.databases(try require("INFO", "keyspace").text ?? "")
-        return Dictionary(uniqueKeysWithValues: databases.filter { $0.1 > 0 }.map { ($0.0, $0.1) })
+        KeyCounts.parse(try require("INFO", "keyspace").text ?? "").mapValues(\.keys)
+    }
+
+    /// The server's time in milliseconds, rounded up.
+    func readTime() throws(FollowFailure) -> Int64 {
+        let parts = try require("TIME").elements?.compactMap(\.number) ?? []
+        guard parts.count == 2 else { throw .fatal("\(endpoint.name) does not answer TIME") }
+        return parts[0] * 1000 + parts[1] / 1000 + 1
+    }
+
+    /// The server as a side of a comparison. The source has the export's record too if it was imported from the target
+    /// of an earlier export.
+    func keys(called name: String) -> ServerKeys {
+        let server: ServerKeys.Server = { commands in
+            let replies: [RESPValue]
+            do { replies = try self.ask(commands) } catch {
+                throw FollowFailure.interrupted("\(self.endpoint.name): \(error)")
+            }
+            guard let error = replies.lazy.compactMap(\.errorText).first(where: Self.isTemporary) else {
+                return replies
+            }
+            throw FollowFailure.interrupted("\(self.endpoint.name): \(error)")
+        }
+        return ServerKeys(name, servers: [server], hiding: [Array(GuardedWrites.record.utf8)])
     }
 
     /// Returns each key's `DUMP` and expiry time. The dump is nil if the key does not exist. Skips `vencejo:export`,
@@ -100,17 +125,6 @@ final class FollowSource {
 
     /// A standby may lack writes that the primary has acknowledged.
     func isStandby() throws(FollowFailure) -> Bool { try client.info("vencejo_standby") == "1" }
-
-    /// Returns the keys that the node has reported as changed since the last call, or nil if any key may have changed.
-    /// It does not read the socket: it sees only the reports that `client` has read while waiting for a reply.
-    func takeChanges() -> [[UInt8]]? {
-        var keys: [[UInt8]] = []
-        for push in client.takePushes() where push.first?.text == "invalidate" {
-            guard let names = push.last?.elements else { return nil }
-            keys += names.compactMap(\.bytes)
-        }
-        return keys
-    }
 
     /// Adds the commands that make these keys of the target equal to the source's. Returns the size of each key's
     /// dump, summed over `databases`. Every key is read in all of `databases`, because the node's report of a change

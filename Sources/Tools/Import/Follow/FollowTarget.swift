@@ -115,7 +115,7 @@ final class FollowTarget {
             while let from = cursor {
                 let page = try client.scan(database, from: from)
                 cursor = page.next
-                let (keys, time) = (try client.dumps(of: page.keys, in: database), try readTime())
+                let (keys, time) = (try client.dumps(of: page.keys, in: database), try client.readTime())
                 for (key, dump, deadline) in keys where dump != nil {
                     let found = CopiedKeys.KeyDigest(key, in: database, dump: dump, deadline: deadline)
                     guard copied.contains(found, at: time) else { return false }
@@ -123,14 +123,12 @@ final class FollowTarget {
                 }
             }
         }
-        return missing.haveAllExpired(at: try readTime())
+        return missing.haveAllExpired(at: try client.readTime())
     }
 
-    /// The server's time in milliseconds, rounded up.
-    private func readTime() throws(FollowFailure) -> Int64 {
-        let parts = try client.require("TIME").elements?.compactMap { $0.text.flatMap { Int64($0) } } ?? []
-        guard parts.count == 2 else { throw .fatal("\(client.endpoint.name) does not answer TIME") }
-        return parts[0] * 1000 + parts[1] / 1000 + 1
+    /// Whether the batch has a change that an application has made, rather than expiry by `time`.
+    func hasNews(_ writes: GuardedWrites, at time: Int64) -> Bool {
+        writes.changes.contains { copied.isNews($0, at: time) }
     }
 
     private func confirmWrites() { copied.apply(exchange(&unconfirmed, with: []), number: sent) }
@@ -220,12 +218,5 @@ final class FollowTarget {
         // Stores `firstBatchAfterLibraries` in the server's record, so that `reconnect` can tell whether a restart has
         // kept the libraries.
         try write(GuardedWrites(), .renumbered)
-    }
-
-    /// The number of keys in each database that has any, not counting the key of the record.
-    func keyCounts() throws(FollowFailure) -> [Int: Int] {
-        var counts = try client.keyCounts()
-        counts[0, default: 0] -= 1
-        return counts.filter { $0.value > 0 }
     }
 }

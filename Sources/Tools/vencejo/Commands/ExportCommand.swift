@@ -14,7 +14,7 @@ struct ExportCommand: AsyncParsableCommand {
         discussion: """
             Redis and Valkey store expiring hash fields differently, and each refuses the other's format. Writes \
             continue during an export, so stop the writers first if keys must be consistent with each other. See \
-            docs/getting-started/coming-from-redis.md.
+            docs/getting-started/coming-from-redis.md. Exit code 1 if the result differs from the cluster.
             """
     )
 
@@ -31,7 +31,7 @@ struct ExportCommand: AsyncParsableCommand {
     @Flag(name: .long, help: "With --follow, overwrite or delete the keys that the server has.")
     var replace = false
 
-    @Flag(name: .long, help: "With --follow, print the progress and the result as JSON lines.")
+    @Flag(name: .long, help: "Print the result, and the progress of --follow, as JSON lines.")
     var json = false
 
     @Option(name: .long, help: "The server that will load the file: redis (7.0 or newer) or valkey (9.0 or newer).")
@@ -50,14 +50,14 @@ struct ExportCommand: AsyncParsableCommand {
 
     func validate() throws {
         guard (file == nil) != (follow == nil) else { throw ValidationError("name either a file or --follow") }
-        if follow == nil, replace || json { throw ValidationError("--replace and --json need --follow") }
+        if follow == nil, replace { throw ValidationError("--replace needs --follow") }
     }
 
     func run() async throws {
         let endpoints = try configurationOptions.redisEndpoints(named: from, by: "--from")
         let isDone =
             if let file {
-                ExportJob.run(from: endpoints, to: file, forValkey: format == .valkey)
+                ExportJob.run(from: endpoints, to: file, forValkey: format == .valkey, isJSON: json)
             } else {
                 await FollowJob.run(
                     from: endpoints,

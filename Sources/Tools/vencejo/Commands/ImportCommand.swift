@@ -7,12 +7,14 @@ import RESP
 struct ImportCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "import",
-        abstract: "Import all keys from a live Redis server, or from its RDB or AOF files.",
+        abstract: "Import all keys from a live Redis server or Redis Cluster, or from RDB or AOF files.",
         discussion: """
             SOURCE is redis://[user:password@]host:port, or rediss:// for TLS, an RDB file, an AOF file, or the \
-            directory of an AOF (appendonlydir). From a server, the import first copies all keys and then follows what \
-            changes. When it says that it has caught up, stop the writers, move the clients to Vencejo, and press \
-            Ctrl-C. See docs/getting-started/coming-from-redis.md. Exit code 1 if the import is incomplete.
+            directory of an AOF (appendonlydir). For a Redis Cluster, name any of its servers. From a server, the \
+            import first copies all keys and then follows what changes. When it says that it has caught up, stop the \
+            writers, press Ctrl-C, and then move the clients to Vencejo. See \
+            docs/getting-started/coming-from-redis.md. Exit code 1 if the import is incomplete, or its result differs \
+            from the source.
             """
     )
 
@@ -68,7 +70,7 @@ extension ConfigurationOptions {
     func redisEndpoints(named node: String?, by option: String) throws -> [RedisEndpoint] {
         if let node {
             do throws(RedisURL.Malformed) {
-                return [RedisEndpoint(try RedisURL(node.contains("://") ? node : "redis://\(node)"))]
+                return [try RedisEndpoint(wholeServer: node.contains("://") ? node : "redis://\(node)")]
             } catch {
                 throw ValidationError("\(option) \(error.reason)")
             }

@@ -187,7 +187,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("hash fields get their real deadlines when the import has caught up", .timeLimit(.minutes(3)))
+        @Test("hash fields get their real deadlines at the end of the import", .timeLimit(.minutes(3)))
         func expiringFields() async throws {
             try await ProcessCluster.run(redisClients()) { cluster in
                 try await cluster.startAndAwaitReady()
@@ -319,7 +319,7 @@ extension RealProcesses {
                 #expect(try ImportUsers.copy(from: powerless, to: RedisEndpoint(RedisURL(node))).refusals.count == 1)
 
                 let probe = ImportProbe(old)
-                probe.ask()
+                probe.readOffset()
                 let offset = try #require(probe.offset)
                 #expect(probe.bytesBehind(ReplicationPosition(id: "", offset: offset - 100)) == 100)
             }
@@ -352,17 +352,21 @@ extension RealProcesses {
             #expect(!BackupFiles.list(folder).contains { $0.contains(".partial") })
         }
 
-        /// What a source has sent before it disappears stays usable, and the import can resume after it.
+        /// What a source has sent before it disappears stays usable.
         private func checkLostSource(_ node: RedisEndpoint, _ target: RedisSocket) async throws {
             let source = try RawSocket(listeningOn: 0)
             let snapshot = Array("+PONG\r\n+OK\r\n+OK\r\n+FULLRESYNC id 0\r\n$10\r\nREDIS0004".utf8) + [0xff]
             let command = "*5\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n$4\r\nPXAT\r\n$13\r\n4102444800000\r\n"
             Thread.detachNewThread {
+                // The first connection asks whether this is a Redis Cluster.
+                let asker = source.accept()
+                asker?.send("-ERR no\r\n-ERR no\r\n-ERR no\r\n")
                 let replica = source.accept()
                 source.shutDown()
                 replica?.send(snapshot + command.utf8)
                 replica?.finish()
                 _ = replica?.receiveAll()
+                asker?.finish()
             }
             let address = "127.0.0.1:\(source.localPort)"
             var settings = ImportRun.Settings(source: try ImportSource("redis://" + address), endpoints: [node])

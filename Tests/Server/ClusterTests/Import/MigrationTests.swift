@@ -51,5 +51,32 @@ extension RealProcesses {
             let result = try await Python.run("Redis/follow.py", arguments)
             #expect(result.exit == .code(0), "\(result.lines)")
         }
+
+        @Test(
+            "a move loses no key, touches no database against its URL, and compares its result",
+            .enabled(if: Python.hasRedis && RedisProcess.isInstalled, "needs redis-server, and Python with redis"),
+            .timeLimit(.minutes(3)),
+            arguments: [
+                "renewed_keys", "whole_cluster", "database_in_url", "expiring_export", "changed_target",
+                "unaskable_source",
+            ]
+        )
+        func moves(drill: String) async throws {
+            let result = try await Python.run("Redis/moves.py", [try Executable.vencejo(), drill])
+            #expect(result.exit == .code(0), "\(result.lines)")
+        }
+
+        @Test(
+            "moves survive failovers, flushes and busy writers, and stop for moving slots, with Redis 8.8 and Valkey",
+            .thorough,
+            .enabled(if: Python.hasRedis, "needs Python with redis; see VENCEJO_PYTHON"),
+            .timeLimit(.minutes(10)),
+            arguments: RedisProcess.currentServers
+        )
+        func allMoves(server: String) async throws {
+            let script = [Python.executable, Python.script("Redis/moves.py"), try Executable.vencejo()]
+            let result = try await Executable.run("/usr/bin/env", ["SERVER=" + server] + script, within: 500)
+            #expect(result.exit == .code(0), "\(result.lines)")
+        }
     }
 }

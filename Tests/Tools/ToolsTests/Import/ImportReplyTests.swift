@@ -50,7 +50,7 @@ import Testing
         var answered: ImportProbe?
         for _ in 0..<60 where answered == nil {
             let attempt = ImportProbe(try server(["INFO": "+master_repl_offset:100"]))
-            attempt.ask()
+            attempt.readOffset()
             if attempt.offset != nil { answered = attempt }
         }
         let probe = try #require(answered)

@@ -1,9 +1,9 @@
 import ClusterConfiguration
-import RedisImport
 import TestKit
 import Testing
 
 @testable import Import
+@testable import RedisImport
 
 @Suite struct ImportSourceTests {
     @Test("a read error is not taken for the end of the file")
@@ -29,23 +29,35 @@ import Testing
         #expect(files.map { ImportSource.files($0, name: "").hasCommands } == [false, true, true])
     }
 
-    @Test("an import is not complete if the source has written more, or a part of the snapshot was left out")
+    @Test("a URL that names a database is refused, in every spelling", arguments: ["/2", "/0", "?db=2", "?database=2"])
+    func databaseInURL(ending: String) {
+        let failure = #expect(throws: ImportFailure.self) { try ImportSource("redis://old:6379" + ending) }
+        #expect(failure?.reason.contains("names database \(ending.suffix(1))") == true)
+    }
+
+    @Test("an import is not complete if the source has written more, something was left out, or a key differs")
     func completeness() {
         var snapshot = SnapshotWriter(lanes: 1, holdsExpiries: false)
         let (report, commands) = (ImportReport(json: true), CommandWriter(mark: ImportProgress(source: "a")))
-        report.finish(snapshot, commands, missing: 1)
+        let tally = ImportReport.Tally(snapshots: [snapshot], commands: [commands])
+        report.finish(tally, missing: 1)
         #expect(!report.isComplete)
         var refusing = commands
         refusing.refuse("PFADD", [])
-        report.finish(snapshot, refusing, missing: 0)
-        #expect(!report.isComplete)
+        let refused = ImportReport.Tally(snapshots: [snapshot], commands: [refusing, commands, refusing])
+        report.finish(refused)
+        #expect(!report.isComplete && refused.refusals.map(\.count) == [2])
         for isTruncated in [true, false] {
             report.isTruncated = isTruncated
-            report.finish(snapshot, commands, missing: 0)
+            report.finish(tally)
             #expect(report.isComplete != isTruncated)
         }
+        var comparison = ComparisonResult()
+        comparison.differences = [.init(kind: .missing, database: 0, key: [107])]
+        report.finish(tally, comparison: comparison)
+        #expect(!report.isComplete)
         snapshot.write(.refused(.function, nil, isPartial: false))
-        report.finish(snapshot, commands, missing: 0)
+        report.finish(ImportReport.Tally(snapshots: [snapshot], commands: [commands]))
         #expect(!report.isComplete)
     }
 

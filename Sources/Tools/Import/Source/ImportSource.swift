@@ -12,13 +12,9 @@ enum ImportSource {
     /// Parses the URL of a server, or the path of an RDB file, an AOF file or a multi-part AOF directory.
     init(_ text: String) throws(ImportFailure) {
         if text.hasPrefix("redis://") || text.hasPrefix("rediss://") {
-            let url: RedisURL
-            do throws(RedisURL.Malformed) {
-                url = try RedisURL(text)
-            } catch {
+            do { self = .server(try RedisEndpoint(wholeServer: text)) } catch {
                 throw .source("the source URL \(error.reason)")
             }
-            self = .server(RedisEndpoint(url))
             return
         }
         var information = stat()
