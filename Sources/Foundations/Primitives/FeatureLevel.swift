@@ -88,6 +88,9 @@ package enum FeatureLevel {
     @inlinable package static var idempotencyMemory: UInt16 { 7 }
     /// The limits of scripts are in the log, and relays wait for an owner that is busy with a slow command.
     @inlinable package static var longScripts: UInt16 { 7 }
+    /// Entries of keys limit their replies and growth, batches may be answered in part, and relays poll for the long
+    /// replies to blocked commands.
+    @inlinable package static var boundedReplies: UInt16 { 7 }
     /// What Redis clients publish is not stored unless a namespace asks for it, or the room is in use.
     @inlinable package static var plainChannels: UInt16 { 7 }
     /// RESTORE judges a dump of any RDB version by its type, and reads the short back lengths of listpacks.

@@ -13,13 +13,41 @@ package struct RESPWriter: Sendable {
     /// If false, whole doubles from 1e17 on have an exponent, as versions up to 0.3.0 wrote them.
     package var spellsOutWholeDoubles = true
 
+    /// A string that would end beyond this many bytes is left out. What has been written is then no valid reply, and
+    /// must be rolled back.
+    package var limit = Int.max
+    /// True if something was left out since the last `rollBack`.
+    package private(set) var isOverflowed = false
+
     package init(version: UInt8 = 2) { self.version = version }
 
     package var isRESP3: Bool { version >= 3 }
     @inlinable package var count: Int { bytes.count }
 
     /// Removes everything that was written since `count` was `mark`.
-    package mutating func rollBack(to mark: Int) { bytes.removeSubrange(mark...) }
+    package mutating func rollBack(to mark: Int) {
+        bytes.removeSubrange(mark...)
+        isOverflowed = false
+    }
+
+    /// Returns true if this many more bytes are within the limit. Otherwise the writer has overflowed.
+    @inline(__always)
+    package mutating func admits(_ count: Int) -> Bool {
+        if bytes.count + count <= limit { return true }
+        isOverflowed = true
+        return false
+    }
+
+    /// Returns an empty writer for a part that `append` adds later. Its limit is what this one has left.
+    package func makePart() -> RESPWriter {
+        var part = RESPWriter(version: version)
+        part.limit = limit == .max ? .max : limit - count
+        return part
+    }
+
+    package mutating func append(_ part: RESPWriter) {
+        if part.isOverflowed { isOverflowed = true } else { raw(part.bytes) }
+    }
 
     // MARK: Scalars
 
@@ -62,15 +90,17 @@ package struct RESPWriter: Sendable {
                 return end - content.count
             }
         }
+        guard admits(content.count) else { return }
         // Otherwise the end of the line would not fit behind a large value, which would be copied again.
         let needed = bytes.count + content.count + 32
-        if needed > bytes.capacity { bytes.reserveCapacity(max(needed, 2 * bytes.capacity)) }
+        if needed > bytes.capacity { bytes.reserveCapacity(max(needed, min(2 * bytes.capacity, limit))) }
         line(UInt8(ascii: "$"), Int64(content.count))
         bytes.append(contentsOf: content)
         endLine()
     }
 
     package mutating func bulk(_ text: String) {
+        guard admits(text.utf8.count) else { return }
         line(UInt8(ascii: "$"), Int64(text.utf8.count))
         bytes.append(contentsOf: text.utf8)
         endLine()
@@ -89,6 +119,7 @@ package struct RESPWriter: Sendable {
         withUnsafeTemporaryAllocation(of: UInt8.self, capacity: RESPWriter.shortBulkMax + 16) { text in
             let end = RESPWriter.endLine(text, text.count)
             var start = content(text, end)
+            guard admits(end - start) else { return }
             let length = UInt64(end - start)
             start = Decimal.write(length, before: RESPWriter.endLine(text, start), in: text) - 1
             text[start] = UInt8(ascii: "$")
@@ -112,6 +143,7 @@ package struct RESPWriter: Sendable {
     /// As above, with a format of three characters.
     package mutating func verbatim(_ content: UnsafeBufferPointer<UInt8>, format: UnsafeBufferPointer<UInt8>) {
         guard isRESP3 else { return bulk(content) }
+        guard admits(content.count) else { return }
         line(UInt8(ascii: "="), Int64(content.count + 4))
         for index in 0..<3 { bytes.append(index < format.count ? format[index] : 32) }
         bytes.append(UInt8(ascii: ":"))
@@ -121,6 +153,7 @@ package struct RESPWriter: Sendable {
 
     /// Writes a line of any type: a simple string, an error or a big number. Line ends within the text become spaces.
     package mutating func line(_ kind: UInt8, _ text: UnsafeBufferPointer<UInt8>) {
+        guard admits(text.count) else { return }
         bytes.append(kind)
         for byte in text { bytes.append(byte == 13 || byte == 10 ? 32 : byte) }
         endLine()
@@ -235,8 +268,10 @@ package struct RESPWriter: Sendable {
 
     /// Appends bytes that are already encoded.
     package mutating func raw(_ text: StaticString) { text.withUTF8Buffer { bytes.append(contentsOf: $0) } }
-    package mutating func raw(_ content: [UInt8]) { bytes.append(contentsOf: content) }
-    package mutating func raw(_ content: ArraySlice<UInt8>) { bytes.append(contentsOf: content) }
+    package mutating func raw(_ content: [UInt8]) { if admits(content.count) { bytes.append(contentsOf: content) } }
+    package mutating func raw(_ content: ArraySlice<UInt8>) {
+        if admits(content.count) { bytes.append(contentsOf: content) }
+    }
 
     /// Appends the line in one piece, because every mutation of the array has a fixed cost.
     private mutating func line(_ kind: UInt8, _ value: Int64) {

@@ -402,6 +402,12 @@ package final class Broker {
         timekeeper.broadcastPulse()
     }
 
+    /// Records by how many bytes a partition's keys may still grow.
+    package func onMemory(roomForKeys: Int) {
+        context.roomForKeys = roomForKeys
+        context.replyMemory.isShortOfMemory = roomForKeys == 0
+    }
+
     /// Records the condition of the disk that holds the log.
     package func onDisk(_ condition: DiskCondition) {
         guard condition != context.disk else { return }
@@ -575,6 +581,7 @@ extension Broker: RESPBroker {
     package var knowsCluster: Bool { hub.knowsCluster }
     package var defersInputAfter: Instant { hub.defersInputAfter }
     package var keyPartitions: Int { settings.keyPartitions }
+    package var replyMemory: ReplyMemory { context.replyMemory }
 
     package func execute(_ token: RequestToken, keyPartition: Int, batch: [UInt8], isReadOnly: Bool) {
         keys.execute(token, keyPartition: keyPartition, batch: batch, isReadOnly: isReadOnly)

@@ -214,6 +214,9 @@ package struct BrokerSettings: Sendable {
     package var replicaReadLag = Interval.zero
     /// Counts the turns in which any shard has delivered messages to its clients. Nil if the shard is on its own.
     package var nodeDeliveries: (any BoundedCount)?
+    /// The longest reply to a Redis command, and the counts that the shards share. See `ReplyMemory`.
+    package var replyBytes = 1 << 30
+    package var nodeReplies: (atOwners: any BoundedCount, forClients: any BoundedCount)?
     /// When a write to keys is answered.
     package var keyAck = KeyAck.quorum
     /// The memory limit for keys that this node's file asks for.

@@ -42,6 +42,10 @@ final class ShardContext {
     var disk = DiskCondition.well
     /// This node's memory is almost full.
     var isShortOfMemory = false
+    /// By how much a partition's keys may grow, as last measured.
+    var roomForKeys = Int.max
+    let replyMemory: ReplyMemory
+    var quickReads = QuickReads()
     /// False if this cluster is not the primary, or has heard of a newer one.
     private(set) var acceptsWrites = true
     private var generation = RegionState().generation
@@ -98,6 +102,12 @@ final class ShardContext {
         random = Xoshiro256(seed: settings.seed)
         run = settings.run ?? RunID(SplitMix64.mix(settings.seed))
         deliveries = ShardCount(partOf: settings.nodeDeliveries)
+        let replies = settings.nodeReplies
+        replyMemory = ReplyMemory(
+            limit: settings.replyBytes,
+            atOwners: replies?.atOwners,
+            forClients: replies?.forClients
+        )
         busyNames = BusyNames(seed: ~settings.seed)
         doubt = settings.doubt
         peers = PeerList(settings.nodes.map(\.id).filter { $0 != settings.node })

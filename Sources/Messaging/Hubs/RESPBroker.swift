@@ -22,6 +22,7 @@ package protocol RESPBroker: AnyObject {
 
     /// The number of key partitions. Slot `s` is in partition `s * keyPartitions / 16384`.
     var keyPartitions: Int { get }
+    var replyMemory: ReplyMemory { get }
     /// Runs an encoded `KeyBatch`. Answered by `.keys`. A read-only batch (`commands` without writes, or `versions`)
     /// does not go through the log. Batches of one session that go through the log are executed in the order of these
     /// calls.

@@ -66,6 +66,7 @@ package final class RESPEdge: @unchecked Sendable {
     /// The number of shards of the node, which share its limits.
     private(set) var shardCount = 1
 
+    var unread: UnreadReplies
     var budget: FlightBudget
     /// The size of the batches and publishes in flight of all connections of this shard.
     package var bytesInFlight: Int { budget.bytes }
@@ -99,6 +100,7 @@ package final class RESPEdge: @unchecked Sendable {
         auditsKeys = node.actions.commandAudit?.watchesKeys ?? false
         settings = node.settings
         budget = FlightBudget(settings, shards: 1)
+        unread = UnreadReplies(broker.replyMemory)
         users = node.users
         scriptLimits = settings.messageLimits.ofChannels(settings.channelNames)?.arguments ?? []
         now = loop.now
@@ -183,6 +185,7 @@ package final class RESPEdge: @unchecked Sendable {
         delivery.close(connection.session.slot)
         broker.closeSession(connection.session)
         noteBrokerCall()
+        if !unread.isEmpty { unread.note(connection.id, queued: 0, at: now) }
         node.clientLeft()
         metrics.connections -= 1
         waitingForReplicas.removeAll { $0 === connection }
@@ -224,6 +227,7 @@ package final class RESPEdge: @unchecked Sendable {
         for connection in waitingForReplicas { connection.checkReplicas() }
         if case .tick(let step) = awaitingTick.popFirst()?.pipeline.awaited { step() }
         if !bursting.isEmpty { releaseOverdueReplies() }
+        if !unread.isEmpty { for id in unread.clients { clients[id]?.checkUnreadReplies() } }
         if !leaving.isEmpty { closeDrainedConnections() }
         if trackedKeys.ofShard > 0 { trimTracking() }
         if now >= nextSweep {

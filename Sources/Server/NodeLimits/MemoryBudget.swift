@@ -15,6 +15,8 @@ package struct MemoryBudget {
     package let sealedFiles: Int
     /// One group's entries on their way to a follower, which keeps them until its disk has them.
     package let inflightBytes: Int
+    /// The longest reply to a Redis command. Those that wait in the node may take four times as much.
+    package let replyBytes: Int
 
     private static let ownLimit = Int(clamping: MemoryHeadroom.total())
 
@@ -23,6 +25,8 @@ package struct MemoryBudget {
         let partitions = configuration.cluster.partitions
         let pending = configuration.limits.pendingBytes
         pendingBytes = pending > 0 ? pending : min(max(memory / 16, 4 << 20), 1 << 30)
+        // Whatever one command can store, it can return.
+        replyBytes = min(max(memory / 16, configuration.resp.maxBulk + (1 << 20)), 1 << 30)
         let cache = log.cacheSize > 0 ? log.cacheSize : memory / 4
         tailBytes = min(log.tailRingBytes, cache / 2 / partitions)
         sealedFiles = cache < 1 << 30 ? 2 : 4

@@ -14,6 +14,8 @@ package struct NodeUsage: Sendable {
     package let comparers = AtomicCount()
     /// See `BrokerSettings.nodeDeliveries`.
     package let deliveries = AtomicCount()
+    /// See `ReplyMemory`.
+    package let replies = (atOwners: AtomicCount(), forClients: AtomicCount())
     /// The token bucket for `limits.upgrades_per_second`. It counts WebSocket upgrades, and the requests that open a
     /// session on `/sse` or a fallback transport.
     package let upgrades: any NodeBucket = LockedBucket()

@@ -161,6 +161,7 @@ extension BrokerSettings {
         if RESPAffinity(configuration, shards: shards)?.shard == shard { hub.maxPatterns *= shards }
         pendingPublishes = configuration.limits.pendingPublishes
         pendingBytes = memory.pendingBytes
+        replyBytes = memory.replyBytes
         hub.overloadDelay = configuration.limits.overloadDelay
         link = LinkLimits(capacity: configuration.mesh.queue)
         replaceAfter = configuration.cluster.replaceAfter

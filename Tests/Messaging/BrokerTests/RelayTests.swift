@@ -223,7 +223,7 @@ import Testing
         }
         relay.cancel(ticket: 2)
         let results = [1, 2].map { (sequence: UInt64) in KeyResults.Result(sequence: sequence, outcome: .waits([])) }
-        let replies = [1, 2].map { (ticket: UInt64) in KeyServed.Reply(ticket: ticket, bytes: []) }
+        let replies = [1, 2].map { (ticket: UInt64) in KeyServed.Reply(ticket: ticket, bytes: [1]) }
         let foreign = RelayID(rawValue: ~relay.id.rawValue)
         for (id, expected) in [(foreign, ""), (relay.id, "keys keys")] {
             relay.receive(KeyResults(partition: partition, relay: id, results: results))

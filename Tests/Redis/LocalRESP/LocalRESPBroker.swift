@@ -15,6 +15,7 @@ package final class LocalRESPBroker: RESPBroker, @unchecked Sendable {
     }
 
     package let keyPartitions: Int
+    package let replyMemory = ReplyMemory(limit: 1 << 30)
     private let loop: Shard
     private let relay = RelayID(rawValue: 1)
     private var partitions: [KeyPartition]

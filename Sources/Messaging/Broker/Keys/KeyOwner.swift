@@ -42,6 +42,7 @@ final class KeyOwner: Owner {
     var levelState = KeyLevels.State()
     var slow = SlowLane()
     var longReplies = LongReplies()
+    private var growthLimit = GrowthLimit()
     private var publisher: KeyPublisher
     /// Nil until the forwarding queue has messages, and while writes are stopped.
     private var forwarder: MessageForwarder?
@@ -141,6 +142,7 @@ final class KeyOwner: Owner {
         if answersEarly { answers = .earlyOnceServing }
         isExpiring = false
         longReplies = LongReplies()
+        growthLimit = GrowthLimit()
         // Until these nodes know the next owner, nobody tells them what changes.
         historyWasReset()
         trackers = []
@@ -183,9 +185,15 @@ final class KeyOwner: Owner {
     }
 
     private func newEntry(_ uses: [(database: Int, key: [UInt8])]) -> KeyEntryWriter {
-        var writer = KeyEntryWriter(timestamp: timeOfEntry(), randomSeed: context.random.next())
+        var writer = KeyEntryWriter(timestamp: timeOfEntry(), randomSeed: context.random.next(), limits: entryLimits())
         if !uses.isEmpty { writer.uses(uses) }
         return writer
+    }
+
+    private func entryLimits() -> EntryLimits {
+        guard levels.applied >= FeatureLevel.boundedReplies else { return .none }
+        let keyBytes = growthLimit.keyBytes(room: context.roomForKeys, current: withKeys { $0.keyspace.keyBytes })
+        return EntryLimits(replyBytes: context.replyMemory.limit, keyBytes: keyBytes)
     }
 
     override func writeEntry() { gather { $0.housekeeping() } }
@@ -198,7 +206,10 @@ final class KeyOwner: Owner {
 
     override var entriesInFlight: UInt64 { ahead.map { UInt64($0.unwritten.count) } ?? super.entriesInFlight }
 
-    override var isPaused: Bool { staleTurn == now || slow.delaysWrites(applied: withState { $0.applied }) }
+    override var isPaused: Bool {
+        staleTurn == now || slow.delaysWrites(applied: withState { $0.applied })
+            || longReplies.bytesOfWrites(at: now) >= context.replyMemory.limit
+    }
 
     override func finish(_ entry: inout [UInt8]) -> [UInt8]? {
         guard isServing else { return nil }
@@ -206,7 +217,8 @@ final class KeyOwner: Owner {
         let limit = context.settings.slowElements
         let (length, effort) = withKeys { [entry] in $0.firstPart(ofEntry: entry, limit: limit) }
         slow.estimate = (nil, effort)
-        return length < entry.count ? KeyEntryWriter.split(&entry, at: length, randomSeed: context.random.next()) : nil
+        guard length < entry.count else { return nil }
+        return KeyEntryWriter.split(&entry, at: length, randomSeed: context.random.next(), limits: entryLimits())
     }
 
     override func proposed(_ index: LogIndex, _ data: [UInt8]) {
@@ -299,12 +311,35 @@ final class KeyOwner: Owner {
     /// Applies a committed entry of commands.
     func apply(_ entry: Entry) throws(DecodeError) {
         let before = withState { $0.scriptEffort }
+        let first = effects.count
         try state.apply(index: entry.index, data: entry.data, into: &effects)
+        boundEffects(from: first)
         let effort = withState { $0.scriptEffort } &- before
         replica.saver.noteApplied(effort: effort)
         if effort > 10 * SlowCommand.effortPerMillisecond { staleTurn = now }
         freeGarbage(of: &state)
         reportChanges(by: entry.data)
+    }
+
+    /// Drops the long replies of the last entry, whose effects begin at `first`, if too many wait already. Each entry
+    /// limits only its own, and many may be applied in one turn, as in a replay. The clients' connections are closed,
+    /// as after a failover.
+    private func boundEffects(from first: Int) {
+        func longBytes(_ effect: KeyPartition.Effect) -> Int {
+            if case .decided(_, _, let outcome) = effect, outcome.byteCount > KeyOutcome.keptMax {
+                outcome.byteCount
+            } else {
+                0
+            }
+        }
+        guard effects[first...].contains(where: { longBytes($0) > 0 }) else { return }
+        let waiting = effects[..<first].reduce(longReplies.bytesOfWrites(at: now)) { $0 + longBytes($1) }
+        guard waiting > 2 * context.replyMemory.limit else { return }
+        for row in first..<effects.count where longBytes(effects[row]) > 0 {
+            if case .decided(let relay, let sequence, _) = effects[row] {
+                effects[row] = .decided(relay: relay, sequence: sequence, .unknown)
+            }
+        }
     }
 
     /// Applies the entries up to `index`, which are written on this node, to the speculative state and answers them.
@@ -321,7 +356,9 @@ final class KeyOwner: Owner {
                 break
             }
             do throws(DecodeError) {
+                let first = effects.count
                 try ahead.keys.apply(index: entry.index, data: entry.data, into: &effects)
+                boundEffects(from: first)
             } catch {
                 return replica.fail(at: entry.index, "command: \(error)")
             }
@@ -411,11 +448,7 @@ final class KeyOwner: Owner {
             // The owner's streams may not know the relay yet, or its `hello` batch may not be applied yet.
             let home = withKeys { $0.node(of: message.relay) }.map { NodeID($0) }
             guard let node = home ?? streams.node(of: message.relay) else { continue }
-            if node != context.settings.node {
-                for row in message.replies.indices where message.replies[row].bytes.count > PeerFrame.repliesLimit {
-                    message.replies[row].bytes = LongReplies.errors(1, "the reply is too long to pass between nodes")
-                }
-            }
+            if node != context.settings.node { LongReplies.fit(&message, for: node, context) }
             context.send(.keyServed(message), to: node)
         }
     }
@@ -450,12 +483,13 @@ final class KeyOwner: Owner {
         longReplies.expire(at: now)
         guard isServing else { return }
         signalIfBusy()
+        reads.retryAwaitingMemory()
         release(publisher.takeOverdue(at: now))
         neededForwarder()?.tick()
         guard acceptsWrites else { return }
         // The entry for these reads may have got an earlier time, because the cluster's clock was corrected.
         if readState.awaitsLogTime { reads.advanceLogTime() }
-        if hasOpenEntry { replica.scheduleWork() }
+        if hasOpenEntry || hasQueued { replica.scheduleWork() }
         if withState({ $0.remembersRelays }) { housekeepRelays() }
         if !isExpiring, hasDeadline(by: time) {
             isExpiring = true
@@ -517,7 +551,7 @@ final class KeyOwner: Owner {
 
     func begin(slow work: SlowCommand.Work) {
         let keys = if case .committed = work { state } else { withKeys { $0 } }
-        let command = SlowCommand(work, of: replica.group, on: keys, at: now)
+        let command = SlowCommand(work, of: replica.group, on: keys, at: now, replyBytes: context.replyMemory.limit)
         slow.begin(command)
         context.counters.slowCommands += 1
         context.output.storage.append(.runSlowCommand(command))

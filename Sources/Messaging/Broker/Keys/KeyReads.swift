@@ -60,7 +60,7 @@ struct KeyReads {
                     keys.note(batch, in: &owner.readState.probes)
                     keys.prefetch(&owner.readState.probes)
                 }
-                return try? keys.read(batch, from: relay, now: time)
+                return QuickReads.run(batch, from: relay, at: time, on: &keys, context)
             }
         }
     }
@@ -75,7 +75,10 @@ struct KeyReads {
     /// Answers the read once a majority has confirmed that this replica still leads.
     func take(_ read: Read) {
         if read.batch.first == KeyBatch.Kind.part.rawValue {
-            return reply(owner.longReplies.part(for: read, at: now), to: read.requester)
+            reply(owner.longReplies.part(for: read, at: now), to: read.requester)
+            // The replies may have been released.
+            if owner.hasQueued || owner.hasOpenEntry { owner.replica.scheduleWork() }
+            return retryAwaitingMemory()
         }
         if owner.slow.isBusy || !owner.slow.reads.isEmpty, owner.slow.contains(read) { return }
         guard owner.readState.count + owner.slow.reads.count < context.settings.pendingFetches else {
@@ -154,11 +157,18 @@ struct KeyReads {
 
     func beginSlow() {
         guard !owner.slow.reads.isEmpty else { return }
+        let hasRoom = context.replyMemory.hasRoom
+        // The writes that have waited for these reads go ahead.
+        if !hasRoom, !owner.slow.awaitsMemory { owner.replica.scheduleWork() }
+        owner.slow.awaitsMemory = !hasRoom
+        guard hasRoom else { return }
         let (applied, areWritesWaiting) = (owner.withKeys { $0.applied }, owner.hasOpenEntry || owner.hasQueued)
         while let read = owner.slow.takeRead(applied: applied, areWritesWaiting: areWritesWaiting) {
             if let time = admit(read) { owner.begin(slow: .read(read, at: time)) }
         }
     }
+
+    func retryAwaitingMemory() { if owner.slow.awaitsMemory { beginSlow() } }
 
     private func isSlow(batch: ArraySlice<UInt8>) -> Bool {
         owner.effort(ofBatch: batch) >= context.settings.slowElements
@@ -201,16 +211,14 @@ struct KeyReads {
     func advanceLogTime() { if !owner.hasOpenEntry, !owner.hasQueued { owner.gather { $0.expire() } } }
 
     private func run(_ read: Read) {
-        guard !isSlow(batch: read.batch) else {
-            return owner.slow.add(read, until: now + context.settings.requestTimeout)
+        if !isSlow(batch: read.batch) {
+            guard let time = admit(read) else { return }
+            let outcome = read.batch.withUnsafeBytes { batch in
+                owner.withKeys { QuickReads.run(batch, from: read.relay, at: time, on: &$0, context) }
+            }
+            if let outcome { return reply(outcome, to: read) }
         }
-        guard let time = admit(read) else { return }
-        // This node can decode what its own RESP server has encoded. A peer of another version may send a batch that it
-        // cannot decode, and gets the outcome `.unknown`.
-        let outcome = read.batch.withUnsafeBytes { batch in
-            owner.withKeys { try? $0.read(batch, from: read.relay, now: time) }
-        }
-        reply(outcome ?? .unknown, to: read)
+        owner.slow.add(read, until: now + context.settings.requestTimeout)
     }
 
     func reply(_ outcome: KeyOutcome, to read: Read) {

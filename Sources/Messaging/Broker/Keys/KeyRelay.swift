@@ -14,6 +14,8 @@ final class KeyRelay: Relay {
         case poll(batch: ArraySlice<UInt8>, tickets: [UInt64])
         /// Asks for the next part of replies that are too long for one message.
         case part(LongReplyParts, hub: Int, RequestToken)
+        /// The same for the answer to a poll.
+        case pollPart(LongReplyParts, tickets: [UInt64])
         /// A read whose reply no client sees. It has no effect if it fails.
         case own(batch: ArraySlice<UInt8>, done: ([UInt8]) -> Void)
 
@@ -34,6 +36,12 @@ final class KeyRelay: Relay {
     /// Tickets whose replies have arrived. The partition may forget them.
     private var served: [UInt64] = []
     private var nextPoll: Instant
+    /// The last request of a poll. There is one poll at a time, because its answer may be long.
+    private var pollToken: UInt64?
+    /// Tickets whose replies were too long to be sent unasked.
+    private var unfetched: Set<UInt64> = []
+    /// Reads whose long replies this node had no memory for. They are sent again when it has.
+    private var awaitingMemory: Set<UInt64> = []
     /// The hubs whose clients cache keys.
     private var trackingHubs = ShardSet()
     /// The shards with rooms that mirror keys.
@@ -60,6 +68,7 @@ final class KeyRelay: Relay {
         // The partition may have forgotten this relay while its node was away, or lost the batch with an owner.
         if context.acceptsWrites { sayHello() }
         nextPoll = now
+        unfetched = []
         for token in requests.tokens {
             prepareForNextOwner(token)
             send(request: token)
@@ -115,6 +124,8 @@ final class KeyRelay: Relay {
             guard let batch = parts.read else { return fail(token, .timeout) }
             requests.remove(token)
             ask(.read(batch: batch, hub: hub, client))
+        } else if case .pollPart = question {
+            requests.remove(token)
         } else if question.isSentOnce, requests.isSent(token) {
             fail(token, .timeout)
         } else {
@@ -143,8 +154,9 @@ final class KeyRelay: Relay {
                 append(KeyBatch(kind: .done, tickets: served))
                 served.removeAll(keepingCapacity: true)
             }
-            if nextPoll <= now { poll() }
+            if nextPoll <= now || !unfetched.isEmpty { poll() }
         }
+        if !awaitingMemory.isEmpty { awaitingMemory = awaitingMemory.filter { requests[$0] != nil } }
         for token in requests.tokens where requests.isOverdue(token, at: now) { fail(token, .timeout) }
     }
 
@@ -216,18 +228,28 @@ final class KeyRelay: Relay {
 
     /// Sends a request to the owner as soon as there is one, and repeats it until it is answered.
     private func ask(_ question: Question) {
-        send(request: requests.add(question, until: now + context.settings.requestTimeout))
+        let token = requests.add(question, until: now + context.settings.requestTimeout)
+        switch question {
+        case .poll, .pollPart: pollToken = token
+        case .read, .part, .own: break
+        }
+        send(request: token)
     }
 
     private func send(request token: UInt64) {
         guard let question = requests[token], owner != nil else { return }
         // The next tick tries again.
         if case .read(let batch, _, _) = question, batch.count >= PeerMessage.bulkBytes, isLinkFull { return }
-        requests.noteSent(token, at: now)
+        if !awaitingMemory.isEmpty, awaitingMemory.contains(token), !context.replyMemory.mayFetch { return }
+        let request: ArraySlice<UInt8>
         switch question {
-        case .read(let batch, _, _), .poll(let batch, _), .own(let batch, _): sendToOwner(batch, token)
-        case .part(let parts, _, _): sendToOwner(parts.request, token)
+        case .read(let batch, _, _), .poll(let batch, _), .own(let batch, _): request = batch
+        case .part(let parts, _, _), .pollPart(let parts, _):
+            guard parts.reserve(in: context.replyMemory) else { return }
+            request = parts.request
         }
+        requests.noteSent(token, at: now)
+        sendToOwner(request, token)
     }
 
     private func sendToOwner(_ batch: ArraySlice<UInt8>, _ token: UInt64) {
@@ -238,11 +260,19 @@ final class KeyRelay: Relay {
     func receive(_ reply: KeyReadReply, from node: NodeID) {
         guard owner == node, let question = requests[reply.token] else { return }
         if case .notOwner = reply.status {
-            if case .part = question { return prepareForNextOwner(reply.token) }
-            return requests.noteUnsent(reply.token)
+            switch question {
+            case .part, .pollPart: return prepareForNextOwner(reply.token)
+            case .read, .poll, .own: return requests.noteUnsent(reply.token)
+            }
         }
         // The owner or its link is overloaded at the moment. Redis clients expect to wait rather than to be refused.
         if case .busy = reply.status { return requests.noteUnsent(reply.token) }
+        if case .read = question, case .ok(let outcome) = reply.status, outcome.byteCount > ReplyAllowance.shortBytes,
+            fetchesParts, !context.replyMemory.mayFetch
+        {
+            awaitingMemory.insert(reply.token)
+            return requests.noteUnsent(reply.token)
+        }
         requests.remove(reply.token)
         if case .read = question { replicaReads?.requireNewRound() }
         switch (question, reply.status) {
@@ -258,8 +288,15 @@ final class KeyRelay: Relay {
             context.answer(token, .success(.replied(parts.bytes)), to: hub)
         case (.part(_, let hub, let token), _): context.answer(token, .success(.unknown), to: hub)
         case (.poll(_, let tickets), .ok(.replied(let bytes))): polled(tickets, bytes)
+        case (.poll(_, let tickets), .ok(.unknown)) where fetchesParts:
+            let name = LongReplies.Name(relay: id, isRead: true, number: reply.token)
+            ask(.pollPart(LongReplyParts(name), tickets: tickets))
+        case (.pollPart(let parts, let tickets), .ok(.replied(let bytes))):
+            guard parts.add(bytes) else { return ask(.pollPart(parts, tickets: tickets)) }
+            sendToOwner(parts.release, reply.token)
+            polled(tickets, parts.bytes)
         case (.own(_, let done), .ok(.replied(let bytes))): done(bytes)
-        case (.poll, _), (.own, _): break
+        case (.poll, _), (.pollPart, _), (.own, _): break
         }
     }
 
@@ -271,7 +308,7 @@ final class KeyRelay: Relay {
         case .part(let parts, let hub, let client):
             // The command was executed, even though its reply is lost.
             context.answer(client, parts.read == nil ? .success(.unknown) : .failure(error), to: hub)
-        case .poll, .own: break
+        case .poll, .pollPart, .own: break
         }
     }
 
@@ -333,7 +370,10 @@ final class KeyRelay: Relay {
 
     func receive(_ message: KeyServed) {
         guard id == message.relay else { return }
-        for reply in message.replies { end(reply.ticket, reply.bytes) }
+        for reply in message.replies {
+            if reply.bytes.isEmpty { unfetched.insert(reply.ticket) } else { end(reply.ticket, reply.bytes) }
+        }
+        if !unfetched.isEmpty { poll() }
     }
 
     private func end(_ ticket: UInt64, _ reply: [UInt8]?) {
@@ -352,13 +392,16 @@ final class KeyRelay: Relay {
         append(KeyBatch(kind: .cancel, tickets: [ticket]))
     }
 
-    /// Asks for the results of all blocked commands, because an answer may have been lost with its owner.
+    /// Asks for the replies that wait to be fetched. If there are none, asks for the results of all blocked commands,
+    /// because an answer may have been lost with its owner.
     private func poll() {
-        nextPoll = now + context.settings.pollInterval
+        if let pollToken, requests[pollToken] != nil { return }
+        unfetched = unfetched.filter { waits[$0] != nil }
+        if unfetched.isEmpty { nextPoll = now + context.settings.pollInterval }
         // With an empty stream, all batches are decided, so the remaining cancelled tickets never blocked.
         if isStreamEmpty { cancelled.removeAll() }
         guard !waits.isEmpty else { return }
-        let tickets = Array(waits.keys.sorted().prefix(4096))
+        let tickets = Array((unfetched.isEmpty ? waits.keys.sorted() : unfetched.sorted()).prefix(4096))
         ask(.poll(batch: KeyBatch(kind: .poll, tickets: tickets).encoded()[...], tickets: tickets))
     }
 

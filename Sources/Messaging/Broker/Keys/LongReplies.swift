@@ -1,3 +1,4 @@
+import Hubs
 import Keys
 import PeerProtocol
 import Primitives
@@ -16,6 +17,7 @@ struct LongReplies {
     private struct Row {
         var bytes: [UInt8]
         var usedAt: Instant
+        let share: ReplyMemory.Share
     }
 
     /// The length of the parts without a size, which version 0.6.0 asks for until it has read the control log.
@@ -25,16 +27,15 @@ struct LongReplies {
     /// Longer replies to a read come in sized parts. Those to a write only do if they must, because they are lost with
     /// their owner.
     static let wholeReadBytes = 4 << 20
-    static let byteLimit = 1 << 30
     /// Replies that nobody has asked for during this time are dropped. Their relay is gone.
     static let timeout = Interval.seconds(10)
 
     private var rows: [Name: Row] = [:]
-    private var byteCount = 0
 
-    /// Returns `count` error replies.
-    static func errors(_ count: Int, _ text: String) -> [UInt8] {
-        Array(repeatElement(Array("-ERR \(text)\r\n".utf8), count: count).joined())
+    /// The bytes of the replies to writes that are being fetched. Those of a relay that has stopped do not count.
+    func bytesOfWrites(at now: Instant) -> Int {
+        guard !rows.isEmpty else { return 0 }
+        return rows.reduce(0) { $0 + ($1.key.isRead || now - $1.value.usedAt > .seconds(1) ? 0 : $1.value.bytes.count) }
     }
 
     /// Takes the replies that have to be fetched out of the results for another node.
@@ -42,10 +43,24 @@ struct LongReplies {
         let waiting = context.links.bytesWaiting(for: node)
         for (row, result) in message.results.enumerated() {
             let isDeferred = context.settings.link.defersReply(bytes: result.outcome.byteCount, behind: waiting)
-            guard isDeferred || !result.outcome.fitsFrame else { continue }
-            let name = Name(relay: message.relay, isRead: false, number: result.sequence)
-            let isKept = keep(result.outcome, as: name, context)
-            if isKept || !result.outcome.fitsFrame { message.results[row].outcome = .unknown }
+            guard isDeferred || !result.outcome.fitsFrame, case .replied(let bytes) = result.outcome else { continue }
+            keep(bytes, as: Name(relay: message.relay, isRead: false, number: result.sequence), context)
+            message.results[row].outcome = .unknown
+        }
+    }
+
+    /// The same for the replies to blocked commands, which all replicas keep. An empty reply tells the relay to poll.
+    static func fit(_ message: inout KeyServed, for node: NodeID, _ context: ShardContext) {
+        let waiting = context.links.bytesWaiting(for: node)
+        for (row, reply) in message.replies.enumerated() {
+            let isTooLong = reply.bytes.count > PeerFrame.repliesLimit
+            if context.featureLevel >= FeatureLevel.boundedReplies {
+                let isDeferred = context.settings.link.defersReply(bytes: reply.bytes.count, behind: waiting)
+                if isTooLong || isDeferred { message.replies[row].bytes = [] }
+            } else if isTooLong {
+                let text = "the command was executed, but its reply is too long to pass between nodes of version 0.6.0"
+                message.replies[row].bytes = Array("-ERR \(text)\r\n".utf8)
+            }
         }
     }
 
@@ -53,29 +68,17 @@ struct LongReplies {
     mutating func fit(_ outcome: KeyOutcome, of read: PendingKeyRead, token: UInt64, _ context: ShardContext)
         -> KeyOutcome
     {
-        guard outcome.byteCount > LongReplies.wholeReadBytes else { return outcome }
+        guard case .replied(let bytes) = outcome, bytes.count > LongReplies.wholeReadBytes else { return outcome }
         if outcome.fitsFrame, read.batch.first != KeyBatch.Kind.commands.rawValue { return outcome }
-        if keep(outcome, as: Name(relay: read.relay, isRead: true, number: token), context) { return .unknown }
-        if outcome.fitsFrame { return outcome }
-        let batch = read.batch.withUnsafeBytes { try? KeyBatch(decoding: $0) }
-        let text = "\(outcome.byteCount) bytes of replies are too many to pass between nodes at once"
-        return .replied(LongReplies.errors(batch?.items.count ?? 0, text))
+        keep(bytes, as: Name(relay: read.relay, isRead: true, number: token), context)
+        return .unknown
     }
 
-    /// Returns false if the memory limit is reached. A relay that repeats its read gets the first replies, because it
-    /// may have some parts of them already. Replies that could also be sent whole leave half of the capacity to those
-    /// that cannot.
-    private mutating func keep(_ outcome: KeyOutcome, as name: Name, _ context: ShardContext) -> Bool {
-        guard case .replied(let bytes) = outcome else { return false }
-        if rows[name] != nil {
-            rows[name]!.usedAt = context.now
-            return true
-        }
-        let limit = bytes.count <= PeerFrame.repliesLimit ? LongReplies.byteLimit / 2 : LongReplies.byteLimit
-        guard byteCount + bytes.count <= limit else { return false }
-        byteCount += bytes.count
-        rows[name] = Row(bytes: bytes, usedAt: context.now)
-        return true
+    /// A relay that repeats its read gets the first replies, because it may have some parts of them already.
+    private mutating func keep(_ bytes: [UInt8], as name: Name, _ context: ShardContext) {
+        if rows[name] != nil { return rows[name]!.usedAt = context.now }
+        let share = ReplyMemory.Share(bytes.count, at: .owner, of: context.replyMemory)
+        rows[name] = Row(bytes: bytes, usedAt: context.now, share: share)
     }
 
     /// Answers a relay's request for a part, or its release of the replies. See `LongReplyParts`.
@@ -84,7 +87,7 @@ struct LongReplies {
         guard let tickets = batch?.tickets, tickets.count >= 2 else { return .unknown }
         let name = Name(relay: read.relay, isRead: tickets[0] == 1, number: tickets[1])
         guard tickets.count >= 3 else {
-            remove(name)
+            rows[name] = nil
             return .replied([])
         }
         let offset = Int(clamping: tickets[2])
@@ -98,12 +101,9 @@ struct LongReplies {
         return .replied(part.bytes)
     }
 
-    private mutating func remove(_ name: Name) { byteCount -= rows.removeValue(forKey: name)?.bytes.count ?? 0 }
-
     mutating func expire(at now: Instant) {
-        assert(!rows.isEmpty || byteCount == 0, "only stored replies count against the limit")
         guard !rows.isEmpty else { return }
-        for (name, row) in rows where now - row.usedAt > LongReplies.timeout { remove(name) }
+        for (name, row) in rows where now - row.usedAt > LongReplies.timeout { rows[name] = nil }
     }
 }
 
@@ -113,6 +113,9 @@ final class LongReplyParts {
     /// The read, which another owner can repeat. Nil for a batch in the log, whose replies are lost with their owner.
     let read: ArraySlice<UInt8>?
     private(set) var bytes: [UInt8] = []
+    /// The length of all replies, which the first part tells.
+    private var total = 0
+    private var share: ReplyMemory.Share?
 
     init(_ name: LongReplies.Name, read: ArraySlice<UInt8>? = nil) {
         self.name = name
@@ -130,11 +133,20 @@ final class LongReplyParts {
 
     /// Returns true if this was the last part.
     func add(_ part: [UInt8]) -> Bool {
-        let total = part.suffix(8).reversed().reduce(0) { $0 << 8 | UInt64($1) }
-        // Otherwise, all parts so far would be copied again and again.
-        bytes.reserveCapacity(min(Int(clamping: total), LongReplies.byteLimit))
+        total = Int(clamping: part.suffix(8).reversed().reduce(0) { $0 << 8 | UInt64($1) })
         bytes += part.dropLast(8)
         return bytes.count >= total || part.count <= 8
+    }
+
+    /// Takes the memory for all parts, once their length is known. Returns false if the next part has to wait for it.
+    /// Only reads wait, because the replies to writes are lost if they are not fetched in time.
+    func reserve(in memory: ReplyMemory) -> Bool {
+        guard share == nil, total > 0 else { return true }
+        guard read == nil || memory.mayFetch else { return false }
+        let length = min(total, Int(Int32.max))
+        share = ReplyMemory.Share(length, at: .client, of: memory)
+        bytes.reserveCapacity(length)
+        return true
     }
 }
 

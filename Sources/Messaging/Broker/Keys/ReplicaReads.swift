@@ -98,7 +98,7 @@ final class ReplicaReads {
     /// - The replica is busy with a slow command.
     /// - The replica has not yet applied the entry at `newestSeenIndex`, or the entry that sets the cluster's feature
     ///   level.
-    /// - The batch has a script or a slow read, or `keymiss` notifications are on.
+    /// - The batch has a script, a slow read or a long reply, or `keymiss` notifications are on.
     /// - The batch reads a key whose deadline has passed by the clock, but not yet by the timestamps of the applied
     ///   entries (see `ReadClock`).
     private func run(_ batch: ArraySlice<UInt8>, on keys: KeyOwner) -> KeyOutcome? {
@@ -112,7 +112,7 @@ final class ReplicaReads {
                     !keys.readState.mustWait(batch, at: time, &state)
                 else { return nil }
                 newestSeenIndex = state.applied
-                return try? state.read(batch, from: relay.id, now: time)
+                return QuickReads.run(batch, from: relay.id, at: time, on: &state, context)
             }
         }
         if outcome != nil { context.counters.replicaReads += 1 }

@@ -22,6 +22,8 @@ package final class SlowCommand: @unchecked Sendable {
     let group: GroupID
     let work: Work
     let began: Instant
+    /// The longest reply to a read.
+    private let replyBytes: Int
     private var state: KeyPartition?
     private(set) var effects: [KeyPartition.Effect] = []
     /// The answer to a read.
@@ -29,8 +31,8 @@ package final class SlowCommand: @unchecked Sendable {
     /// The entry cannot be applied.
     private(set) var failure: DecodeError?
 
-    init(_ work: Work, of group: GroupID, on state: KeyPartition, at now: Instant) {
-        (self.work, self.group, self.state, began) = (work, group, state, now)
+    init(_ work: Work, of group: GroupID, on state: KeyPartition, at now: Instant, replyBytes: Int) {
+        (self.work, self.group, self.state, began, self.replyBytes) = (work, group, state, now, replyBytes)
     }
 
     package func run() {
@@ -40,7 +42,12 @@ package final class SlowCommand: @unchecked Sendable {
             case .committed(let entry): try keys.apply(index: entry.index, data: entry.data, into: &effects)
             case .ahead(let index, let data): try keys.apply(index: index, data: data, into: &effects)
             case .read(let read, let time):
-                outcome = read.batch.withUnsafeBytes { try? keys.read($0, from: read.relay, now: time) } ?? .unknown
+                outcome = read.batch.withUnsafeBytes { batch in
+                    // Short turns keep a pipeline from taking the memory that other clients wait for.
+                    let room = KeyBatch.isResumable(batch) ? QuickReads.batchBytes : replyBytes
+                    let allowance = ReplyAllowance(limit: replyBytes, room: room)
+                    return (try? keys.read(batch, from: read.relay, now: time, allowance: allowance)) ?? .unknown
+                }
             }
         } catch {
             failure = error

@@ -16,6 +16,8 @@ struct SlowLane {
     var entries: [Entry] = []
     /// Slow reads that may be answered.
     private(set) var reads: Deque<KeyOwner.Read> = []
+    /// They wait until there is memory for their replies.
+    var awaitsMemory = false
     /// The estimated effort of the entry that was proposed last. It has an index if it was made for the very state that
     /// the entry will be applied to.
     var estimate: (index: LogIndex?, effort: Int) = (nil, 0)
@@ -56,7 +58,7 @@ struct SlowLane {
     /// An entry gets its time when it is proposed, and times to live count from there. So it is only proposed when no
     /// slow command will run before it.
     func delaysWrites(applied: LogIndex) -> Bool {
-        isBusy || proposed.isSlow && applied < proposed.index || !reads.isEmpty && !isTurnOfWrites
+        isBusy || proposed.isSlow && applied < proposed.index || !reads.isEmpty && !isTurnOfWrites && !awaitsMemory
     }
 
     mutating func noteProposed(_ index: LogIndex, isSlow: Bool, isLast: Bool) {

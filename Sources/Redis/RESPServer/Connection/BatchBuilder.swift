@@ -15,7 +15,7 @@ struct Batch {
     let ticket: UInt64
     /// True if none of its commands writes.
     let isReadOnly: Bool
-    let started: Instant
+    var started: Instant
 
     /// The commands as the client sent them. This decodes the batch, so keep it off hot paths.
     var calls: [[[UInt8]]] {
@@ -60,9 +60,15 @@ struct BatchBuilder {
     }
 
     /// `capacity` is the expected size in bytes.
-    mutating func begin(partition: Int, ticket: UInt64, isRESP3: Bool, capacity: Int) {
+    mutating func begin(partition: Int, ticket: UInt64, isRESP3: Bool, isResumable: Bool, capacity: Int) {
         assert(isEmpty, "the previous batch was taken")
-        writer = KeyBatchWriter(isRESP3: isRESP3, ticket: ticket, memory: &memory, capacity: capacity)
+        writer = KeyBatchWriter(
+            isRESP3: isRESP3,
+            isResumable: isResumable,
+            ticket: ticket,
+            memory: &memory,
+            capacity: capacity
+        )
         rows.removeAll(keepingCapacity: true)
         self.partition = partition
         self.ticket = ticket

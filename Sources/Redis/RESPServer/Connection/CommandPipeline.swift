@@ -25,8 +25,10 @@ struct CommandPipeline {
         /// Batches that go through the key partition's log, or one that waits for capacity. Others may follow them.
         case logged
         case publishes
-        /// A read-only batch that bypasses the log.
+        /// A batch that nothing may follow: a read-only one that bypasses the log, or the rest of a batch.
         case read
+        /// A batch was answered in part, and its rest waits until the client has read those replies.
+        case cut
         /// A command that may block was sent to its owner.
         case blocking
         /// That command waits for a key.
@@ -56,6 +58,7 @@ struct CommandPipeline {
     /// The number of batches in flight that write.
     private var writes = 0
     private var blocker: Blocker?
+    private var rest: Batch?
     private var publishes = Flight<CurrentCommand, Result<Int, RequestError>>()
     private var bursts = PublishBursts()
 
@@ -84,6 +87,8 @@ struct CommandPipeline {
     var blockedBatch: Batch? { isBlocked ? blocker?.batch : nil }
     /// The batch of the command that may block or has blocked.
     var blockingBatch: Batch? { blocker?.batch }
+    /// The rest of a batch is still to be sent.
+    var hasRest: Bool { stage == .cut }
     /// A command waits for the end of CLIENT PAUSE.
     var isSuspended: Bool { if case .pause = awaited { true } else { false } }
     /// The command that may block or has blocked.
@@ -94,7 +99,7 @@ struct CommandPipeline {
         switch stage {
         case .idle, .blocked, .closed: false
         case .alone: if case .replicas(_, nil) = awaited { false } else { true }
-        case .logged, .publishes, .read, .blocking: true
+        case .logged, .publishes, .read, .cut, .blocking: true
         }
     }
 
@@ -186,10 +191,16 @@ struct CommandPipeline {
     }
 
     /// `ticket` is 0 unless the batch is for a command that may block. `capacity` is the expected size in bytes.
-    mutating func beginBatch(partition: Int, ticket: UInt64, isRESP3: Bool, capacity: Int) {
+    mutating func beginBatch(partition: Int, ticket: UInt64, isRESP3: Bool, isResumable: Bool = false, capacity: Int) {
         // Commands on two partitions only take effect in order if the first is answered before the second is sent.
         assert(isIdle || stage == .logged && partition == self.partition && ticket == 0, "the batch was admitted")
-        builder.begin(partition: partition, ticket: ticket, isRESP3: isRESP3, capacity: capacity)
+        builder.begin(
+            partition: partition,
+            ticket: ticket,
+            isRESP3: isRESP3,
+            isResumable: isResumable,
+            capacity: capacity
+        )
     }
 
     @inline(__always)
@@ -214,7 +225,7 @@ struct CommandPipeline {
 
     @inline(__always)
     mutating func depart(_ budget: FlightBudget, at now: Instant) -> Departure {
-        guard isGathering, mayFollowBatchesInFlight(budget) else { return .stay }
+        guard isGathering, stage != .cut, stage != .read, mayFollowBatchesInFlight(budget) else { return .stay }
         // Backpressure: if the shard's connections have too much in flight, the batch and all later input wait.
         // Otherwise the stream to the owner could fill up and refuse a command in the middle of a pipeline.
         guard batches.isEmpty && builder.isReadOnly || budget.allows(builder.cost) else {
@@ -256,6 +267,27 @@ struct CommandPipeline {
             )
         }
         return (lastRequest, bypassesLog)
+    }
+
+    /// Keeps the commands of a batch that were not executed, because the replies before them were long. Returns false
+    /// if later batches have overtaken them.
+    mutating func keep(rest: Batch) -> Bool {
+        guard takesKeys, batches.isEmpty else { return false }
+        (self.rest, stage) = (rest, .cut)
+        return true
+    }
+
+    /// Returns the commands to send again. Call `keepAlone` once they are launched.
+    mutating func takeRest() -> Batch? {
+        guard stage == .cut else { return nil }
+        stage = .idle
+        return rest.take()
+    }
+
+    /// Lets nothing follow the batch just launched, whose replies are likely to be long again.
+    mutating func keepAlone() {
+        assert(batches.count == 1 && blocker == nil, "the rest of a batch is alone in flight")
+        stage = .read
     }
 
     /// Records that the batch just launched holds the key commands of this transaction.

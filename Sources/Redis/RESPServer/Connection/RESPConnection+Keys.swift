@@ -46,7 +46,13 @@ extension RESPConnection {
         if !pipeline.isGathering {
             // Reserves memory for all of the remaining input, because most of it goes into this batch.
             let ticket = mayBlock ? shard.broker.nextTicket() : 0
-            pipeline.beginBatch(partition: home, ticket: ticket, isRESP3: version >= 3, capacity: command.input.count)
+            pipeline.beginBatch(
+                partition: home,
+                ticket: ticket,
+                isRESP3: version >= 3,
+                isResumable: !mayBlock && resumesBatches,
+                capacity: command.input.count
+            )
         }
         let writes = row.traits.contains(.logged) && !listenerRole.isReadOnly
         if row.traits.contains(.script) {
@@ -99,7 +105,7 @@ extension RESPConnection {
 
     /// A cached read must not be older than the invalidations that were sent before it, and a watched one not older
     /// than its version. Clients of the replica port are promised current data.
-    private var readsNearby: Bool {
+    var readsNearby: Bool {
         shard.settings.readsNearby && !tracking.isOn && transaction.watches.isEmpty && !listenerRole.isReadOnly
     }
 
@@ -168,8 +174,13 @@ extension RESPConnection {
             answer(batch, with: replies)
             return true
         case .refuse(let batch, let error):
-            refuse(batch, because: error)
+            let lost = "TRYAGAIN the replies were too large to survive a failover, nothing was changed"
+            refuse(batch, error.map { keyErrorText(of: $0) } ?? lost)
             return true
+        case .transaction(let queue, let batch, let replies) where replies.isEmpty:
+            // There was no room for its reply, so it was not executed.
+            send(batch)
+            pipeline.awaitTransaction(queue)
         case .transaction(let queue, let batch, let replies):
             transactionAnswered(queue, withoutNotes(replies), since: batch.started)
         case .block(let replies):
@@ -182,17 +193,16 @@ extension RESPConnection {
 
     private func answer(_ batch: Batch, with annotated: [UInt8]) {
         let replies = withoutNotes(annotated)
-        account(batch, replies)
+        let answered = account(batch, replies)
         if batch.ticket != 0 { shard.endTicket(batch.ticket) }
-        answer(replies, commands: batch.rows.count)
+        answer(replies, commands: answered)
+        if answered < batch.rows.count { return resume(batch, after: answered) }
         pipeline.recycle(batch)
     }
 
     /// Answers every command of a batch that was not executed with the same error.
-    private func refuse(_ batch: Batch, because error: RequestError?) {
+    func refuse(_ batch: Batch, _ text: String) {
         if batch.ticket != 0 { shard.endTicket(batch.ticket) }
-        let lost = "TRYAGAIN the replies were too large to survive a failover, nothing was changed"
-        let text = error.map { keyErrorText(of: $0) } ?? lost
         var writer = RESPWriter(version: version)
         for row in batch.rows {
             writer.error(text)
@@ -220,22 +230,24 @@ extension RESPConnection {
         let why =
             switch error {
             case .busy: "too much is in flight"
-            case .timeout: "timeout: the owner of these keys is held up, probably by slow commands (see SLOWLOG)"
+            case .timeout:
+                "timeout: the owner of these keys is held up, probably by slow commands (see SLOWLOG) or long replies"
             default: "no quorum for these keys"
             }
         return listenerRole.kind == .cluster
             ? "CLUSTERDOWN The cluster is down: \(why), nothing was done" : "LOADING \(why), nothing was done"
     }
 
-    /// Counts a batch's commands, and notes big keys and slow commands.
-    private func account(_ batch: Batch, _ replies: [UInt8]) {
+    /// Counts a batch's commands, and notes big keys and slow commands. Returns how many of them have replies.
+    private func account(_ batch: Batch, _ replies: [UInt8]) -> Int {
         let total = (shard.now - batch.started).nanoseconds / 1000
         let each = batch.rows.count == 1 ? total : total / UInt64(batch.rows.count)
         let shortest = shard.settings.bigKeys.shortest
         var large: [BigKeys.Reply] = []
-        replies.withUnsafeBytes { raw in
+        let answered = replies.withUnsafeBytes { raw in
             var start = 0
             for (index, row) in batch.rows.enumerated() {
+                guard start < raw.count else { return index }
                 let end = index == batch.rows.count - 1 ? raw.count : ReplyScanner.end(raw, from: start) ?? raw.count
                 let reply = UnsafeRawBufferPointer(rebasing: raw[start..<end])
                 countKeyCommand(Int(row), microseconds: each, reply: reply)
@@ -247,11 +259,13 @@ extension RESPConnection {
                 }
                 start = end
             }
+            return batch.rows.count
         }
         if !large.isEmpty { shard.noteBigKeys(in: batch, large, database: client.database, microseconds: each) }
         let threshold = shard.settings.slowerThan
-        guard threshold >= 0, each >= UInt64(threshold), batch.ticket == 0 else { return }
-        for call in batch.calls { noteSlow(each, RESPConnection.shortened(call)) }
+        guard threshold >= 0, each >= UInt64(threshold), batch.ticket == 0 else { return answered }
+        for call in batch.calls.prefix(answered) { noteSlow(each, RESPConnection.shortened(call)) }
+        return answered
     }
 
     // MARK: Waiting for a key

@@ -73,26 +73,44 @@ extension RESPConnection {
             stream.flush()
         }
         output.wasWritten()
+        // Listeners share their messages, and have limits of their own.
+        if !output.isWritable, isOpen, !isSubscriber, !client.has(.monitor) {
+            shard.unread.note(id, queued: stream.queuedBytes, written: size, at: shard.now)
+        }
         finishIfEnded()
-        if pipeline.isHoldingBack { proceed() }
+        if pipeline.isHoldingBack || pipeline.hasRest { proceed() }
     }
 
     func writabilityChanged(_ isWritable: Bool) {
         output.setWritable(isWritable)
         guard isWritable else { return }
+        if stream.queuedBytes == 0 { shard.unread.note(id, queued: 0, at: shard.now) }
         exportLater()
-        if pipeline.isHoldingBack { proceed() }
+        if pipeline.isHoldingBack || pipeline.hasRest { proceed() }
     }
 
     // MARK: Slow readers
 
     private var unreadBytes: Int { output.isWritable ? 0 : stream.queuedBytes }
 
-    /// Replies may be of any length, as in Redis. Instead of closing a client that leaves this much unread, we apply
-    /// backpressure and delay its next command.
+    /// Instead of closing a client that leaves much unread, we apply backpressure and delay its next command. Long
+    /// replies are first handed to the stream, where the node counts them.
     var isBackedUp: Bool {
+        if output.bytes.count > 4 << 20 || !output.isWritable && !shard.unread.memory.hasRoom { return true }
         let limit = shard.settings.normalOutput.hard
         return limit > 0 && UInt64(output.bytes.count + unreadBytes) > limit
+    }
+
+    /// Called at each tick while the node counts replies that this client has not read.
+    func checkUnreadReplies() {
+        shard.unread.note(id, queued: stream.queuedBytes, at: shard.now)
+        guard shard.unread.isInTheWay(id, at: shard.now) else {
+            if pipeline.isHoldingBack { proceed() }
+            return
+        }
+        shard.metrics.slowNormal += 1
+        note(.slow, "has stopped reading its replies, and the node needs their memory for those of other clients")
+        close()
     }
 
     /// Called about once a second. Returns true if the client reads too slowly.

@@ -212,6 +212,7 @@ extension RESPConnection {
         if commands.isEmpty, watched.isEmpty { return beginMixedTransaction(queue, keyReplies: []) }
         var sent = KeyBatch(kind: .commands)
         sent.isRESP3 = version >= 3
+        sent.isResumable = resumesBatches
         sent.items = [.transaction(watches: watched.map(\.watch), commands: commands)]
         _ = pipeline.takeParts()
         let rows = [UInt16(currentCommand.row)]
@@ -247,7 +248,7 @@ extension RESPConnection {
             next += 1
         }
         if queue.allSatisfy(\.isKeys) {
-            reply.raw(bytes)
+            if reply.count == 0, bytes.count > 64 << 10 { reply.bytes = bytes } else { reply.raw(bytes) }
             completeCommand()
         } else {
             beginMixedTransaction(queue, keyReplies: elements.map { Array(bytes[$0]) })
@@ -268,6 +269,8 @@ extension RESPConnection {
             while pipeline.isIdle {
                 switch mixed.next(mark: reply.count) {
                 case .reply(let bytes): reply.raw(bytes)
+                case .run where mixed.ownBytes > shard.unread.memory.limit:
+                    fail("ERR reply too long: the transaction has reached its limit. This command was not executed")
                 case .run(let command): run(command.row, command.arguments)
                 case .finish(let exec):
                     mixedTransaction = nil

@@ -96,6 +96,7 @@ final class RESPConnection: ByteStreamHandler {
         shard.metrics.bytesIn &+= UInt64(consumed)
         // The rest of an incomplete command is read, whatever is in flight.
         if isOpen, isHeldBack, pipeline.holdBack() { stream.pauseReading() }
+        if pipeline.hasRest { sendRestSoon() }
         shard.finishInput()
         return consumed
     }
@@ -144,6 +145,7 @@ final class RESPConnection: ByteStreamHandler {
 
     /// Called after an answer. Offers the rest of the input again if it was held back for that answer.
     func proceed() {
+        if pipeline.hasRest { return sendRestSoon() }
         guard !isTakingInput, mayTakeCommand else { return }
         if pipeline.isHoldingBack {
             if pipeline.resume(shard.budget) { stream.resumeReading() }

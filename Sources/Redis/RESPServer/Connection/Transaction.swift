@@ -99,6 +99,10 @@ final class MixedTransaction {
     private var isAdvancing = false
     /// The offset of the current command's reply within the reply to EXEC.
     private(set) var mark = 0
+    /// The bytes of the replies to commands on keys so far, which their owner has limited.
+    private var keyBytes = 0
+    /// The bytes of the other replies before the current command.
+    var ownBytes: Int { mark - keyBytes }
 
     /// `keyReplies` are the replies to the commands on keys, in order.
     init(_ queue: [Transaction.Queued], keyReplies: [[UInt8]], exec: CurrentCommand) {
@@ -111,7 +115,10 @@ final class MixedTransaction {
     func next(mark: Int) -> Step {
         guard let command = queue.popFirst() else { return .finish(exec) }
         self.mark = mark
-        return command.isKeys ? .reply(keyReplies.removeFirst()) : .run(command)
+        guard command.isKeys else { return .run(command) }
+        let reply = keyReplies.removeFirst()
+        keyBytes += reply.count
+        return .reply(reply)
     }
 
     /// Calls `takeSteps` unless it is already running. A command that completes synchronously re-enters this method,

@@ -33,6 +33,7 @@ struct BrokerShards: Sendable {
             settings.nodeSyncs = node.setup.usage.syncs
             settings.nodeComparers = node.setup.usage.comparers
             settings.nodeDeliveries = node.setup.usage.deliveries
+            settings.nodeReplies = (node.setup.usage.replies.atOwners, node.setup.usage.replies.forClients)
             settings.hub.nodeSubscriptions = node.setup.usage.subscriptions
             settings.publishesByItself = !node.setup.isBackupViewer
             if node.setup.isBackupViewer { settings.lifecycleRoom = nil }

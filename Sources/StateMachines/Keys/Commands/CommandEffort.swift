@@ -26,6 +26,10 @@ enum CommandEffort {
     case move
     /// It compares each byte of a string with each of another.
     case product
+    /// It returns as many elements as the argument after its key says. With a negative count, they may be repeated.
+    case sample
+    /// It visits the whole value of its first key, and again for each pattern.
+    case sort
     case script
     /// A wrapper. The inner command follows a counted list of arguments, a single argument, or the name, respectively.
     case counted, sized, told
@@ -34,7 +38,7 @@ enum CommandEffort {
 
     private static let rows: [(name: [UInt8], effort: CommandEffort)] = [
         ("keys swapdb .slotcount .slotkeys", .allKeys), ("flushall flushdb", .flush), (".invalidate", .invalidation),
-        ("hgetall hkeys hvals smembers sort sort_ro copy dump lrem linsert lpos bitcount digest", .value),
+        ("hgetall hkeys hvals smembers copy dump lrem linsert lpos bitcount digest", .value),
         ("sunion sunionstore sunioncard sdiff sdiffstore sdiffcard", .union),
         ("zunion zunionstore zdiff zdiffstore bitop", .union),
         ("sinter sintercard zinter zintercard", .intersection(from: 1)),
@@ -42,6 +46,7 @@ enum CommandEffort {
         ("lrange zrange zrevrange zremrangebyrank", .ranks(key: 1)), ("zrangestore", .ranks(key: 2)),
         ("zrangebyscore zrevrangebyscore zrangebylex zrevrangebylex zremrangebyscore zremrangebylex", .bounds),
         ("xrange xrevrange", .bounds), ("ltrim", .trim), ("lmovem blmovem", .move), ("lcs", .product),
+        ("srandmember hrandfield zrandmember", .sample), ("sort sort_ro", .sort),
         ("eval evalsha eval_ro evalsha_ro fcall fcall_ro", .script),
         (".as", .counted), (".sizes", .sized), (".tell", .told), (".run", .always),
     ].flatMap { (names: String, effort: CommandEffort) in
@@ -49,6 +54,14 @@ enum CommandEffort {
     }
 
     private static let names = rows.indices.reduce(into: NameTable()) { $0.add(rows[$1].name, as: $1) }
+
+    private static let stringReads = ["get", "mget", "getex"].reduce(into: NameTable()) {
+        $0.add(Array($1.utf8), as: 0)
+    }
+
+    /// True if the command copies the strings at all its keys. These are so frequent that their keys are only looked up
+    /// if there are long strings.
+    static func copiesStrings(_ name: UnsafeRawBufferPointer) -> Bool { stringReads.find(name) != nil }
 
     init?(of name: UnsafeRawBufferPointer) {
         guard let row = CommandEffort.names.find(name) else { return nil }
@@ -105,9 +118,13 @@ extension KeyPartition {
         var left = limit
         let isSlow = RawCall.any(in: batch) { call in
             if call.count >= limit || call.transactionSize >= limit { return true }
-            guard let effort = call.nextInPlace().flatMap(CommandEffort.init) else { return false }
+            guard let name = call.nextInPlace() else { return false }
             let database = call.database
-            left -= keyspace.visits(effort, &call, database)
+            if let effort = CommandEffort(of: name) {
+                left -= keyspace.visits(effort, &call, database)
+            } else if keyspace.hasLongStrings, CommandEffort.copiesStrings(name) {
+                left -= keyspace.visits(.union, &call, database)
+            }
             return left <= 0
         }
         return isSlow ? limit : limit - left
@@ -164,6 +181,15 @@ extension Keyspace {
             }
             return 0
         case .product: return (nextSize() ?? 0) * (nextSize() ?? 0) * Value.bytesPerElement
+        case .sample:
+            let size = nextSize() ?? 0
+            let count = call.next().flatMap { Decimal.integer($0) } ?? 0
+            return count < 0 && size > 0 ? Int(min(count.magnitude, 1 << 32)) : min(size, Int(max(0, count)))
+        case .sort:
+            let size = nextSize() ?? 0
+            var sum = size
+            while let word = call.next() { if Call.equals(word, "get") { sum += size } }
+            return sum
         case .script:
             guard let script = call.next() else { return 0 }
             return (engine?.history ?? ScriptHistory()).isSlow(script, scriptInput(&call, database)) ? .max : 0
@@ -223,6 +249,9 @@ extension Keyspace {
 extension Value {
     /// Scanning this many bytes of a string takes about as long as visiting an element.
     fileprivate static let bytesPerElement = 256
+
+    @inline(__always)
+    var isLongString: Bool { if case .string(let bytes) = self { bytes.count >= 1 << 20 } else { false } }
 
     var elementCount: Int {
         switch self {

@@ -28,6 +28,7 @@ package final class KeyCommands: Sendable {
         let level: UInt16
         /// Refused when out of memory.
         let takesMemory: Bool
+        let replyKind: ReplyKind
         let arity: Int
         let flags: Command.Flags
         /// True if the flags and the number of arguments depend on the subcommand.
@@ -63,6 +64,7 @@ package final class KeyCommands: Sendable {
                     run: KeyCommands.handler(of: command),
                     level: command.level,
                     takesMemory: command.flags.contains(.denyoom),
+                    replyKind: ReplyKind(command: command.name, isReadOnly: command.flags.contains(.readonly)),
                     arity: command.arity,
                     flags: command.flags,
                     isContainer: !command.subcommands.isEmpty
@@ -76,6 +78,7 @@ package final class KeyCommands: Sendable {
                     run: run,
                     level: HiddenCommands.levels[name] ?? FeatureLevel.initial,
                     takesMemory: false,
+                    replyKind: ReplyKind(command: name, isReadOnly: false),
                     arity: -1,
                     flags: [],
                     isContainer: false

@@ -37,6 +37,7 @@ extension KeyEntryWriter {
                 _ = try reader.readRaw(count: try reader.readCount(limit: .max, "key batch"))
             // Changes no keys.
             case .housekeeping: break
+            case .limits: _ = try EntryLimits(from: &reader)
             case .forwarded: _ = try readForwarded(&reader)
             // An expiry before the batch is harmless, because the batch sees its result.
             case .expire where batch == nil: break

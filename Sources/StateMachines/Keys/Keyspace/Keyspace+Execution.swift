@@ -31,16 +31,40 @@ extension Keyspace {
         counted = (-1, -1)
         reply.spellsOutWholeDoubles = hasRedis8Commands
         let before = version
-        defer { invalidateDependents(upToVersion: before) }
-        do throws(CommandError) {
-            try commands.rows[row].run(&self, call, &reply)
-            return .replied
-        } catch {
-            reply.rollBack(to: mark)
-            if error == .blocked { return .blocked }
-            reply.error(error.text)
-            return .replied
+        let limit = reply.limit
+        reply.limit = commands.rows[row].replyKind.end(at: mark, within: limit)
+        defer {
+            reply.limit = limit
+            invalidateDependents(upToVersion: before)
         }
+        do throws(CommandError) {
+            if commands.rows[row].takesMemory {
+                // A script can make arguments of any length.
+                try checkGrowth(by: call.isFromScript ? call.arguments.reduce(0) { $0 + $1.count } : 0)
+            }
+            try commands.rows[row].run(&self, call, &reply)
+        } catch {
+            if !reply.isOverflowed {
+                reply.rollBack(to: mark)
+                if error == .blocked { return .blocked }
+                reply.error(error == .tooMuchGrowth ? error.text + aftermath(of: call) : error.text)
+            }
+        }
+        if reply.isOverflowed { refuseReply(to: call, row, from: mark, &reply) }
+        return .replied
+    }
+
+    @inline(never)
+    private mutating func refuseReply(to call: Call, _ row: Int, from mark: Int, _ reply: inout RESPWriter) {
+        reply.rollBack(to: mark)
+        let kind = isReading ? .read : commands.rows[row].replyKind
+        reply.error(kind.refusal(limit: limits.replyBytes) + aftermath(of: call))
+        hasRefusedReply = true
+    }
+
+    /// A limit can stop a script after its first write, and the error must not suggest that it has done nothing.
+    private func aftermath(of call: Call) -> String {
+        call.isFromScript && !isReading ? ". What the script has written so far remains" : ""
     }
 
     // MARK: Waiting
@@ -124,10 +148,16 @@ extension Keyspace {
         var call = waiter.call
         call.isRetry = true
         var writer = RESPWriter(version: waiter.version)
+        writer.limit = limits.replyBytes
+        // A refusal of this reply is not one of the command that has ended the wait.
+        let hadRefusedReply = hasRefusedReply
+        defer { hasRefusedReply = hadRefusedReply }
         let isAdmitted = admits(call.arguments)
         if !isAdmitted { writer.error(Keyspace.outOfMemory) }
         if !isAdmitted || execute(call, &writer) == .replied {
             waiters.remove(id)
+            // All readers of a stream get the same reply, and share its memory.
+            if let last = served.last?.reply, last == writer.bytes { writer.bytes = last }
             served.append(ServedWaiter(waiter: id, reply: writer.bytes))
         }
     }

@@ -83,8 +83,10 @@ extension Keyspace {
         configuration = try KeyspaceConfiguration(from: &reader, level: level)
         for number in databases.indices {
             var value = Value.taken
+            var hasLongStrings = hasLongStrings
             let objects = try ObjectTable(from: &reader) { (reader) throws(DecodeError) in
                 value = try Value(from: &reader)
+                if value.isLongString { hasLongStrings = true }
                 let deadline = Int64(bitPattern: try reader.readVarint())
                 let version = try reader.readVarint()
                 let usedAt = UInt32(clamping: try reader.readVarint())
@@ -99,6 +101,7 @@ extension Keyspace {
             databases[number] = Database(objects: objects, expires: expires)
             databases[number].findHashDeadlines()
             keyBytes += byteCount(of: number)
+            self.hasLongStrings = hasLongStrings
         }
         waiters = try Waiters(from: &reader)
         if form >= Keyspace.scripts {

@@ -30,6 +30,12 @@ package struct Keyspace: Sendable {
     package internal(set) var keyBytes = 0
     /// True while the owner answers a read outside of the log, whose side effects only concern this replica.
     var isReading = false
+    /// Those of the entry that is being applied, or of the current read.
+    var limits = EntryLimits.none
+    /// True if an error has replaced a reply that was too long. The caller resets it.
+    var hasRefusedReply = false
+    /// True once this replica has seen a string whose reply takes long to build. See `CommandEffort`.
+    var hasLongStrings = false
     /// Keys that reads have used at this replica, until the owner tells the other replicas (see `takeUses`).
     var uses = UsedKeys()
 
@@ -357,6 +363,7 @@ package struct Keyspace: Sendable {
         version &+= 1
         let costs = costs
         let nextDeadline = value.nextDeadline
+        if value.isLongString { hasLongStrings = true }
         var former: (bytes: Int, nextDeadline: Int64)?
         if let known { former = databases[database].measureValue(at: known, costs) }
         if nextDeadline != former?.nextDeadline ?? 0 { databases[database].hashDeadlines[key] = nextDeadline }

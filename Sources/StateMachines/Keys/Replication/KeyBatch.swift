@@ -7,7 +7,7 @@ import Primitives
 ///
 /// Bytes: kind u8, then by kind:
 ///
-///     commands      flags u8 (1: RESP3), the waiter's ticket varint, then items, each with a tag u8:
+///     commands      flags u8 (1: RESP3, 2: resumable), the waiter's ticket varint, then items, each with a tag u8:
 ///                       command       database varint, arguments
 ///                       transaction   watches, commands
 ///     others        see `Kind`
@@ -79,6 +79,9 @@ package struct KeyBatch: Equatable, Sendable {
 
     package var kind: Kind
     package var isRESP3 = false
+    /// The replies may end after any item, or be empty, if they would become too long. The items without a reply have
+    /// then not been executed. Since feature level 7.
+    package var isResumable = false
     /// Names the connection's wait if the last command blocks; 0: it must not block. Unique during the relay's life.
     package var ticket: UInt64 = 0
     package var items: [Item] = []
@@ -152,7 +155,7 @@ package struct KeyBatch: Equatable, Sendable {
         writer.write(kind.rawValue)
         switch kind {
         case .commands:
-            writer.write(UInt8(isRESP3 ? 1 : 0))
+            writer.write(KeyBatch.flags(isRESP3: isRESP3, isResumable: isResumable))
             writer.writeVarint(ticket)
             for item in items { KeyBatch.write(item, to: &writer) }
         case .versions:
@@ -208,7 +211,7 @@ package struct KeyBatch: Equatable, Sendable {
         self.kind = kind
         switch kind {
         case .commands:
-            (isRESP3, ticket) = try KeyBatch.readHead(&reader)
+            (isRESP3, isResumable, ticket) = try KeyBatch.readHead(&reader)
             while !reader.isAtEnd { items.append(try KeyBatch.readItem(&reader)) }
         case .versions:
             for _ in 0..<(try reader.readCount(limit: KeyBatch.argumentsMax, "keys")) {
@@ -235,11 +238,21 @@ package struct KeyBatch: Equatable, Sendable {
         return !RawCall.any(in: bytes, ifMalformed: true) { call in call.count == 0 || call.transactionSize > itemsMax }
     }
 
+    package static func isResumable(_ batch: UnsafeRawBufferPointer) -> Bool {
+        batch.count > 1 && batch[0] == Kind.commands.rawValue && batch[1] & 2 != 0
+    }
+
+    fileprivate static func flags(isRESP3: Bool, isResumable: Bool) -> UInt8 {
+        (isRESP3 ? 1 : 0) | (isResumable ? 2 : 0)
+    }
+
     /// Reads the flags and the ticket of a `.commands` batch. Its items follow.
-    static func readHead(_ reader: inout ByteReader) throws(DecodeError) -> (isRESP3: Bool, ticket: UInt64) {
+    static func readHead(_ reader: inout ByteReader) throws(DecodeError) -> (
+        isRESP3: Bool, isResumable: Bool, ticket: UInt64
+    ) {
         let flags = try reader.readByte()
-        guard flags & ~1 == 0 else { throw .unknown(field: "key batch flags", value: UInt64(flags)) }
-        return (flags & 1 != 0, try reader.readVarint())
+        guard flags & ~3 == 0 else { throw .unknown(field: "key batch flags", value: UInt64(flags)) }
+        return (flags & 1 != 0, flags & 2 != 0, try reader.readVarint())
     }
 
     static func readItem(_ reader: inout ByteReader) throws(DecodeError) -> Item {
@@ -314,12 +327,12 @@ package struct KeyBatchWriter {
     package private(set) var count = 0
 
     /// `memory` is an array that is no longer needed. Its memory is reused. `capacity` is the expected size in bytes.
-    package init(isRESP3: Bool, ticket: UInt64, memory: inout [UInt8], capacity: Int = 0) {
+    package init(isRESP3: Bool, isResumable: Bool = false, ticket: UInt64, memory: inout [UInt8], capacity: Int = 0) {
         swap(&writer.bytes, &memory)
         writer.bytes.removeAll(keepingCapacity: true)
         writer.bytes.reserveCapacity(max(128, min(capacity, 128 << 10)))
         writer.write(KeyBatch.Kind.commands.rawValue)
-        writer.write(UInt8(isRESP3 ? 1 : 0))
+        writer.write(KeyBatch.flags(isRESP3: isRESP3, isResumable: isResumable))
         writer.writeVarint(ticket)
     }
 

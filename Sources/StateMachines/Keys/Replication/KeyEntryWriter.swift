@@ -42,13 +42,18 @@ package struct KeyEntryWriter {
         case suspension = 14
         /// Sets the limit for scripts as in cluster.toml. Since feature level 7.
         case scriptInstructions = 15
+        /// The `EntryLimits` for the rest of this entry. Since feature level 7.
+        case limits = 16
     }
 
-    package init(timestamp: Timestamp, randomSeed: UInt64) {
+    package init(timestamp: Timestamp, randomSeed: UInt64, limits: EntryLimits = .none) {
         writer = ByteWriter(capacity: 512)
         writer.write(KeyEntryWriter.version)
         writer.writeVarint(timestamp)
         writer.write(randomSeed)
+        guard limits != .none else { return }
+        writer.write(Tag.limits.rawValue)
+        limits.encode(into: &writer)
     }
 
     package var isEmpty: Bool { count == 0 }
@@ -167,9 +172,11 @@ extension KeyEntryWriter {
     }
 
     /// Cuts an entry at the end of a batch. Returns the rest as an entry whose time is still to be set.
-    package static func split(_ entry: inout [UInt8], at length: Int, randomSeed: UInt64) -> [UInt8] {
+    package static func split(_ entry: inout [UInt8], at length: Int, randomSeed: UInt64, limits: EntryLimits = .none)
+        -> [UInt8]
+    {
         defer { entry = Array(entry[..<length]) }
-        return KeyEntryWriter(timestamp: 0, randomSeed: randomSeed).bytes + entry[length...]
+        return KeyEntryWriter(timestamp: 0, randomSeed: randomSeed, limits: limits).bytes + entry[length...]
     }
 
     /// Visits the batches of an entry, each with the position of its end.
@@ -196,6 +203,7 @@ extension KeyEntryWriter {
                 for _ in 0..<(try reader.readCount(limit: 1 << 20, "keys")) {
                     _ = (try reader.readVarint(), try readBytes())
                 }
+            case .limits: _ = try EntryLimits(from: &reader)
             case .memoryLimit: _ = try MemoryLimit(from: &reader)
             case .level, .scriptInstructions: _ = try reader.readVarint()
             case .categories: _ = try KeyCategories(from: &reader)

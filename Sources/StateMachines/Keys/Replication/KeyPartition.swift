@@ -30,6 +30,8 @@ package struct KeyPartition: Sendable {
     private var queued: [(database: Int, arguments: [[UInt8]])] = []
     /// The memory in which replies are written.
     private var replyMemory: [UInt8] = []
+    /// What the entry that is being applied, or the current read, has left for replies.
+    private var allowance = ReplyAllowance.unlimited
     /// True if there are more keys past their deadlines, so that the next command is due immediately.
     package internal(set) var hasMoreDue = false
     /// The memory limit of cluster.toml when an owner last put it into the log. CONFIG SET may have changed the limit
@@ -148,6 +150,7 @@ package struct KeyPartition: Sendable {
         keyspace.now = Int64(clamping: now)
         keyspace.random = Xoshiro256(seed: try reader.read(UInt64.self))
         keyspace.dependencies.beginEntry()
+        defer { (keyspace.limits, allowance) = (.none, .unlimited) }
         var probes = KeyProbes()
         var probedTo = 0
         while !reader.isAtEnd {
@@ -184,6 +187,10 @@ package struct KeyPartition: Sendable {
                     let database = try reader.readCount(limit: Keyspace.databaseCount - 1, "database")
                     keyspace.use(database, try reader.readBytes(limit: Int(Int32.max), "key"))
                 }
+            case .limits:
+                keyspace.limits = try EntryLimits(from: &reader)
+                allowance = ReplyAllowance(limit: keyspace.limits.replyBytes, room: keyspace.limits.replyBytes)
+                continue
             case .housekeeping: relays.expire(now: now)
             case .takeOver: keyspace.skipVersions()
             case .memoryLimit:
@@ -267,6 +274,7 @@ package struct KeyPartition: Sendable {
         }
         let lastInvalidation = keyspace.dependencies.pending.lastNumber
         let outcome = try perform(batch, relay)
+        allowance.charge(outcome.byteCount)
         var kept = outcome
         if case .replied(let bytes) = outcome, bytes.count > KeyOutcome.keptMax { kept = .unknown }
         if case .waits(let bytes) = outcome, bytes.count > KeyOutcome.keptMax { kept = .unknown }
@@ -374,7 +382,7 @@ package struct KeyPartition: Sendable {
     ) throws(DecodeError) -> KeyOutcome {
         var reader = ByteReader(bytes)
         _ = try reader.readByte()
-        let (isRESP3, ticket) = try KeyBatch.readHead(&reader)
+        let (isRESP3, isResumable, ticket) = try KeyBatch.readHead(&reader)
         var reply = RESPWriter(version: isRESP3 ? 3 : 2)
         swap(&reply.bytes, &replyMemory)
         var call = Call([])
@@ -388,50 +396,84 @@ package struct KeyPartition: Sendable {
                 swap(&reply.bytes, &replyMemory)
             }
         }
-        while !reader.isAtEnd {
-            switch try KeyBatch.readTag(&reader) {
-            case .command:
+        let mayEnd = isResumable || allowance.isTrial
+        var isWhole = true
+        while !reader.isAtEnd, isWhole {
+            let mark = reply.count
+            let isCommand = try KeyBatch.readTag(&reader) == .command
+            if isCommand {
                 call.database = try KeyBatch.readDatabase(&reader)
                 try KeyBatch.readArguments(&reader, into: &call.arguments)
-                guard keyspace.admits(call.arguments) else {
-                    reply.error(Keyspace.outOfMemory)
-                    continue
-                }
+            }
+            reply.limit = allowance.end(ofItemAt: mark)
+            var mayUndo = allowance.isTrial
+            if allowance.isSpent(at: mark) {
+                let kind = replyKind(of: isCommand ? call : nil)
+                isWhole = !mayEnd || mark < ReplyAllowance.shortBytes && kind != .copyingWrite && kind != .dump
+                guard isWhole else { break }
+                if kind == .read || kind == .dump { (reply.limit, mayUndo) = (ReplyAllowance.shortBytes, mayEnd) }
+            }
+            keyspace.hasRefusedReply = false
+            if !isCommand {
+                try runTransaction(&reader, isSmall: bytes.count <= KeyPartition.replyMemoryMax, &reply)
+            } else if keyspace.admits(call.arguments) {
                 if ticket != 0, let relay, reader.isAtEnd {
                     call.waiter = WaiterID(relay: relay.rawValue, session: ticket)
                 }
                 let outcome = keyspace.execute(call, &reply)
                 keyspace.serveWaiters()
                 if outcome == .blocked { return .waits(KeyPartition.kept(reply.bytes)) }
-            case .transaction:
-                var sent = exchange(&queued, with: [])
-                let watches = try KeyBatch.readTransaction(&reader, into: &sent)
-                defer { if bytes.count <= KeyPartition.replyMemoryMax { queued = sent } }
-                guard let commands = keyspace.assembled(sent) else {
-                    reply.error("EXECABORT Transaction discarded because a part of a command was lost")
-                    continue
-                }
-                guard commands.allSatisfy({ keyspace.admits($0.arguments) }) else {
-                    reply.error("EXECABORT Transaction discarded because of: \(Keyspace.outOfMemory)")
-                    continue
-                }
-                if keyspace.messages.isFull,
-                    commands.contains(where: { $0.arguments[0].elementsEqual(KeyPublication.command.utf8) })
-                {
-                    reply.error("EXECABORT Transaction discarded because of: \(ForwardingQueue.refusal)")
-                    continue
-                }
-                guard watches.allSatisfy({ keyspace.watchVersion($0.database, $0.key) == $0.version }) else {
-                    reply.nullArray()
-                    continue
-                }
-                reply.array(commands.count)
-                for (database, arguments) in commands { keyspace.execute(Call(arguments, database: database), &reply) }
-                keyspace.serveWaiters()
+            } else {
+                reply.error(Keyspace.outOfMemory)
+            }
+            guard keyspace.hasRefusedReply else { continue }
+            allowance.exhaust()
+            if mayUndo {
+                reply.rollBack(to: mark)
+                isWhole = false
             }
         }
+        if !isWhole, !isResumable || reply.count == 0 { return .replied([]) }
         ScriptNote.append(keyspace.notes, to: &reply.bytes)
         return .replied(KeyPartition.kept(reply.bytes))
+    }
+
+    /// - Parameter call: nil for a transaction.
+    private func replyKind(of call: Call?) -> ReplyKind {
+        guard let call else { return keyspace.isReading ? .read : .copyingWrite }
+        return keyspace.commands.find(call[0]).map { keyspace.commands.rows[$0].replyKind } ?? .write
+    }
+
+    /// - Parameter isSmall: the memory of its commands is worth keeping for the next transaction.
+    private mutating func runTransaction(
+        _ reader: inout ByteReader,
+        isSmall: Bool,
+        _ reply: inout RESPWriter
+    ) throws(DecodeError) {
+        var sent = exchange(&queued, with: [])
+        let watches = try KeyBatch.readTransaction(&reader, into: &sent)
+        defer { if isSmall { queued = sent } }
+        guard let commands = keyspace.assembled(sent) else {
+            return reply.error("EXECABORT Transaction discarded because a part of a command was lost")
+        }
+        guard commands.allSatisfy({ keyspace.admits($0.arguments) }) else {
+            return reply.error("EXECABORT Transaction discarded because of: \(Keyspace.outOfMemory)")
+        }
+        if keyspace.messages.isFull,
+            commands.contains(where: { $0.arguments[0].elementsEqual(KeyPublication.command.utf8) })
+        {
+            return reply.error("EXECABORT Transaction discarded because of: \(ForwardingQueue.refusal)")
+        }
+        guard watches.allSatisfy({ keyspace.watchVersion($0.database, $0.key) == $0.version }) else {
+            return reply.nullArray()
+        }
+        reply.array(commands.count)
+        for (database, arguments) in commands {
+            keyspace.execute(Call(arguments, database: database), &reply)
+            // Otherwise each of the remaining commands could build as long a reply in vain.
+            if keyspace.hasRefusedReply { reply.limit = 0 }
+        }
+        keyspace.serveWaiters()
     }
 
     private static let replyMemoryMax = 64 << 10
@@ -439,7 +481,8 @@ package struct KeyPartition: Sendable {
 
     /// Returns a reply without unused memory. The most frequent replies share their memory, as in Redis.
     private static func kept(_ bytes: [UInt8]) -> [UInt8] {
-        if bytes.capacity > replyMemoryMax { return bytes }
+        // A reply that was rolled back may have left much more memory than the others need.
+        if bytes.capacity > replyMemoryMax, bytes.count > bytes.capacity / 4 { return bytes }
         switch bytes.count {
         case 4 where bytes == one: return one
         case 4 where bytes == zero: return zero
@@ -461,14 +504,18 @@ package struct KeyPartition: Sendable {
     package mutating func read(
         _ bytes: UnsafeRawBufferPointer,
         from relay: RelayID,
-        now: Timestamp
+        now: Timestamp,
+        allowance: ReplyAllowance = .unlimited
     ) throws(DecodeError) -> KeyOutcome {
+        self.allowance = allowance
+        keyspace.limits = EntryLimits(replyBytes: allowance.limit, keyBytes: .max)
         let logTime = keyspace.now
         keyspace.now = max(logTime, Int64(clamping: now))
         keyspace.isReading = true
         defer {
             keyspace.now = logTime
             keyspace.isReading = false
+            (keyspace.limits, self.allowance) = (.none, .unlimited)
         }
         if bytes.first == KeyBatch.Kind.commands.rawValue { return try run(bytes, nil) }
         let batch = try KeyBatch(decoding: bytes)

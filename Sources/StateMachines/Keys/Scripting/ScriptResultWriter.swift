@@ -24,7 +24,7 @@ struct ScriptResultWriter {
     }
 
     private mutating func add(_ value: LuaValue, _ reply: inout RESPWriter) throws(CommandError) {
-        guard reply.count - start <= ScriptResultWriter.bytesMax else {
+        guard !reply.isOverflowed, reply.count - start <= ScriptResultWriter.bytesMax else {
             throw .message("ERR the script's result has more than \(ScriptResultWriter.bytesMax) bytes")
         }
         if let string = value.string { return reply.bulk(string.buffer) }

@@ -45,6 +45,9 @@ struct ScriptRun {
         command.database = database
         command.isFromScript = true
         reply.version = 2
+        // A reply that is longer than the script's memory could not be handed to it.
+        let limit = keys.pointee.limits.replyBytes
+        reply.limit = limit == .max ? .max : min(limit, keys.pointee.scriptLimits.bytes)
         reply.spellsOutWholeDoubles = keys.pointee.hasRedis8Commands
         isAtReplica = keys.pointee.isReading && !isReadOnly
         self.isReadOnly = isReadOnly || isAtReplica
@@ -113,7 +116,7 @@ struct ScriptRun {
         guard call.count > 0 else { return "Please specify at least one argument for this redis lib call" }
         guard let keys else { preconditionFailure("no script runs") }
         guard let size = take(call) else { return "Lua redis lib command arguments must be strings or integers" }
-        reply.bytes.removeAll(keepingCapacity: true)
+        reply.rollBack(to: 0)
         let commands = keys.pointee.commands
         guard let row = commands.find(command.arguments[0]), row < commands.records.count,
             commands.rows[row].level <= keys.pointee.level
@@ -130,10 +133,12 @@ struct ScriptRun {
         if reportsCalls { reportCall() }
         visits += min(keys.pointee.visits(of: command), 1 << 32)
         let bytesBefore = keys.pointee.keyBytes
+        let hadRefusedReply = exchange(&keys.pointee.hasRefusedReply, with: false)
         keys.pointee.run(row, command, &reply)
+        let built = exchange(&keys.pointee.hasRefusedReply, with: hadRefusedReply) ? reply.limit : reply.count
         if command.count <= 2, reply.bytes.first == UInt8(ascii: "+") { noteIfFlush() }
         let growth = abs(keys.pointee.keyBytes - bytesBefore)
-        try call.charge(ScriptRun.callCost + (size + reply.count) / 16 + growth / 64)
+        try call.charge(ScriptRun.callCost + (size + built) / 16 + growth / 64)
         return nil
     }
 
@@ -332,11 +337,11 @@ struct ScriptRun {
         if reportsCalls { reportCall() }
         switch name {
         case "time": writeTime()
-        case "echo": reply.bulk(command[1])
+        case "echo": echo()
         case "ping":
             switch command.count {
             case 1: reply.simple("PONG")
-            case 2: reply.bulk(command[1])
+            case 2: echo()
             default: reply.error("ERR wrong number of arguments for 'ping' command")
             }
         case "select": select()
@@ -351,6 +356,13 @@ struct ScriptRun {
             publish(isSharded: name == "spublish")
         }
         return nil
+    }
+
+    /// The script already has the text in its memory, so no limit applies.
+    private mutating func echo() {
+        let limit = exchange(&reply.limit, with: .max)
+        reply.bulk(command[1])
+        reply.limit = limit
     }
 
     private mutating func writeTime() {

@@ -27,6 +27,16 @@ extension RealProcesses {
         }
 
         @Test(
+            "under a memory limit, long replies are paced or refused, and no node dies",
+            .enabled(if: Python.hasRedis, "needs Python with redis; see VENCEJO_PYTHON"),
+            arguments: Effort.of(["quick"], thorough: ["quick", "drill"])
+        )
+        func longReplies(test: String) async throws {
+            let result = try await Python.run("Redis/long_replies.py", [try Executable.vencejo(), test])
+            #expect(result.exit == .code(0), "\(result.lines)")
+        }
+
+        @Test(
             "a Unix socket has the operator's mode and the ports' users, and survives a crash",
             .enabled(if: Python.hasRedis, "needs Python with redis; see VENCEJO_PYTHON")
         )

@@ -110,7 +110,7 @@ extension Keyspace {
 
     /// Limits the reply if members may be repeated, because the client then chooses their number.
     func checkLength(_ reply: RESPWriter, from mark: Int) throws(CommandError) {
-        if reply.count - mark > configuration.protoMaxBulkLength {
+        if reply.isOverflowed || reply.count - mark > configuration.protoMaxBulkLength {
             throw .message("ERR reply is longer than proto-max-bulk-len")
         }
     }

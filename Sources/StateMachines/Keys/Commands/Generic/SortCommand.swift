@@ -25,26 +25,34 @@ extension Keyspace {
         let start = Int(max(0, min(options.start, Int64(elements.count))))
         let count = options.count < 0 ? Int64(elements.count) : min(options.count, Int64(elements.count))
         let picked = elements[start..<min(elements.count, start + Int(count))]
-        var rows: [[UInt8]?] = []
-        rows.reserveCapacity(picked.count * max(1, options.get.count))
-        for element in picked {
-            if options.get.isEmpty { rows.append(element) }
-            for pattern in options.get { rows.append(lookUp(pattern, element, call.database)) }
-        }
+        let patterns = options.get.isEmpty ? [[UInt8(ascii: "#")]] : options.get
         guard let target = options.target else {
-            reply.array(rows.count)
-            for row in rows { if let row { reply.bulk(row) } else { reply.null() } }
+            reply.array(picked.count * patterns.count)
+            for element in picked {
+                for pattern in patterns {
+                    if let row = lookUp(pattern, element, call.database) { reply.bulk(row) } else { reply.null() }
+                }
+                guard reply.admits(0), !reply.isOverflowed else { return }
+            }
             return
         }
-        if rows.isEmpty {
+        if picked.isEmpty {
             deleteIfLive(call.database, target)
         } else {
             var list = ListValue(seed: SplitMix64.mix(seed ^ version &+ 1))
-            for row in rows { list.push(row ?? [], .tail) }
+            var bytes = 0
+            for element in picked {
+                for pattern in patterns {
+                    let row = lookUp(pattern, element, call.database) ?? []
+                    bytes += row.count + 2
+                    try checkGrowth(by: bytes)
+                    list.push(row, .tail)
+                }
+            }
             store(call.database, target, list.wrapped)
             notify(.list, "sortstore", call.database, target)
         }
-        reply.integer(rows.count)
+        reply.integer(picked.count * patterns.count)
     }
 
     private mutating func sorted(

@@ -321,7 +321,7 @@ extension Keyspace {
         if count < 0 {
             for _ in 0..<amount {
                 write(hash[hash.randomPosition(&random)])
-                guard reply.count - mark <= configuration.protoMaxBulkLength else {
+                guard !reply.isOverflowed, reply.count - mark <= configuration.protoMaxBulkLength else {
                     throw .message("ERR the reply exceeds proto-max-bulk-len")
                 }
             }

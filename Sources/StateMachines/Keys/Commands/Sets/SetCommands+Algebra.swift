@@ -28,6 +28,7 @@ extension Keyspace {
         _ event: String,
         _ reply: inout RESPWriter
     ) throws(CommandError) {
+        if operation == .union { try checkGrowth(byUnionOf: call.arguments[2...], in: call.database) }
         let members = try combine(call, operation, call.arguments[2...])
         var result = SetValue(seed: containerSeed)
         for member in members { _ = result.insert(member, unpacked) }

@@ -310,7 +310,7 @@ extension Call {
 
 extension Keyspace {
     mutating func xclaim(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
-        var body = RESPWriter(version: reply.version)
+        var body = reply.makePart()
         let claimed = try modify(StreamValue.self, call, call[1], creating: false) {
             (stream, keys) throws(CommandError) -> Int in
             guard let group = stream.find(group: call[2]) else { throw StreamCommands.noKeyOrGroup(call) }
@@ -352,7 +352,7 @@ extension Keyspace {
         }
         guard let claimed else { throw StreamCommands.noKeyOrGroup(call) }
         reply.array(claimed)
-        reply.raw(body.bytes)
+        reply.append(body)
     }
 
     mutating func xautoclaim(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
@@ -375,7 +375,7 @@ extension Keyspace {
                 throw .syntax
             }
         }
-        var body = RESPWriter(version: reply.version)
+        var body = reply.makePart()
         let result = try modify(StreamValue.self, call, call[1], creating: false) {
             (stream, keys) throws(CommandError) -> (cursor: StreamID, claimed: Int, deleted: [StreamID]) in
             guard let group = stream.find(group: call[2]) else { throw StreamCommands.noKeyOrGroup(call) }
@@ -413,7 +413,7 @@ extension Keyspace {
         reply.array(3)
         reply.bulk(result.cursor)
         reply.array(result.claimed)
-        reply.raw(body.bytes)
+        reply.append(body)
         reply.array(result.deleted.count)
         for id in result.deleted { reply.bulk(id) }
     }

@@ -136,7 +136,7 @@ extension Keyspace {
         let options = try ReadOptions(call, isGroup: false, now: now, level: level)
         // The command that runs again if it has to wait. In it, `$` is replaced by the current last ID.
         var waiting = call
-        var body = RESPWriter(version: reply.version)
+        var body = reply.makePart()
         var served = 0
         var entries = 0
         var places: [(stream: StreamValue?, after: StreamID)] = []
@@ -184,18 +184,20 @@ extension Keyspace {
 
     private func writeRead(_ served: Int, _ body: RESPWriter, _ reply: inout RESPWriter) {
         if reply.isRESP3 { reply.map(served) } else { reply.array(served) }
-        reply.raw(body.bytes)
+        reply.append(body)
     }
 
     mutating func xreadgroup(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
-        let options = try ReadOptions(call, isGroup: true, now: now, level: level)
+        var options = try ReadOptions(call, isGroup: true, now: now, level: level)
+        // What would not fit into the reply stays undelivered.
+        options.maxSize = min(options.maxSize, (reply.limit - reply.count) / 2)
         let group = options.group ?? []
         // Nil means new entries (`>`).
         var places: [StreamID?] = []
         for index in options.keys {
             places.append(try checkGroupRead(call, index, index + options.keys.count, group))
         }
-        var body = RESPWriter(version: reply.version)
+        var body = reply.makePart()
         var served = 0
         var entries = 0
         var oldestDelivery = now
@@ -395,7 +397,7 @@ extension StreamValue {
             ids.append(entry.id)
             reply.array(options.minimumIdle == nil ? 2 : 4)
             reply.bulk(entry.id)
-            entry.appendReply(to: &reply.bytes)
+            entry.appendReply(to: &reply)
             if options.minimumIdle != nil { for _ in 0..<2 { reply.integer(0) } }
             return ids.count < limit && reply.count < options.maxSize
         }

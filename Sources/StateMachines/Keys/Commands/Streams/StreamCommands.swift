@@ -528,7 +528,7 @@ extension StreamValue {
     static func write(_ entry: StreamNode.Entry, _ reply: inout RESPWriter) {
         reply.array(2)
         reply.bulk(entry.id)
-        entry.appendReply(to: &reply.bytes)
+        entry.appendReply(to: &reply)
     }
 
     /// Writes an array of the entries between two IDs, both included, but at most `limit` entries.
@@ -549,7 +549,7 @@ extension StreamValue {
             forEach(from: start, to: end, reversed: reversed) { entry in
                 StreamValue.write(entry, &reply)
                 written += 1
-                return written < limit && reply.count < size
+                return written < limit && reply.count < size && !reply.isOverflowed
             }
         }
         reply.insertArray(written, at: mark)

@@ -226,6 +226,10 @@ extension StreamNode.Entry {
         return size
     }
 
+    func appendReply(to reply: inout RESPWriter) {
+        if reply.admits(fields.count + values.count) { appendReply(to: &reply.bytes) }
+    }
+
     /// Appends the fields and values as a RESP array. `RESPWriter` would grow its array three times for each of them.
     func appendReply(to output: inout [UInt8]) {
         // A line with a length and the end of the text take 25 bytes at most.

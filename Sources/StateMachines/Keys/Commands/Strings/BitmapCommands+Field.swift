@@ -28,6 +28,7 @@ extension Keyspace {
         }
         let length = Int(last >> 3) + 1
         let known = try stringLength(call.database, call[1])
+        try checkGrowth(ofString: known, to: length)
         var isChanged = false
         editString(call.database, call[1], touching: false) { bytes in
             bytes.pad(to: length)

@@ -107,6 +107,7 @@ extension Keyspace {
         let place = Int(offset >> 3)
         let mask = UInt8(128) >> UInt8(offset & 7)
         let length = try stringLength(call.database, call[1])
+        try checkGrowth(ofString: length, to: place + 1)
         let (wasSet, isChanged) = editString(call.database, call[1], touching: false) { bytes in
             bytes.pad(to: place + 1)
             let wasSet = bytes[place] & mask != 0

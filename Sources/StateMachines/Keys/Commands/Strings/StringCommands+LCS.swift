@@ -37,6 +37,9 @@ extension Keyspace {
         guard !overflow, cells <= configuration.protoMaxBulkLength / 4, cells <= Int(UInt32.max) else {
             throw .message("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
         }
+        guard cells <= limits.replyBytes / 4 else {
+            throw .message("ERR Insufficient memory, LCS may use \(limits.replyBytes) bytes. Compare shorter strings")
+        }
         let table = PrefixTable(a, b)
         if wantsLength { return reply.integer(table.length) }
 

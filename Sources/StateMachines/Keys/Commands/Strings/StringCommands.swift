@@ -416,6 +416,7 @@ extension Keyspace {
         let suffix = call[2]
         if let length = try stringLength(database, key) {
             try checkLength(Int64(length), adding: suffix.count)
+            try checkGrowth(ofString: length, to: length + suffix.count)
             reply.integer(
                 editString(database, key) { bytes in
                     bytes += suffix
@@ -437,6 +438,7 @@ extension Keyspace {
         if part.isEmpty { return reply.integer(length ?? 0) }
         try checkLength(offset, adding: part.count)
         let start = Int(offset)
+        try checkGrowth(ofString: length, to: start + part.count)
         let count = editString(call.database, call[1]) { bytes in
             bytes.pad(to: start + part.count)
             bytes.replaceSubrange(start..<(start + part.count), with: part)
@@ -467,6 +469,7 @@ extension Keyspace {
         // `bytes` must be the only reference, so that the string changes in place.
         taken = .taken
         let result = body(&bytes)
+        if Value.string(bytes).isLongString { hasLongStrings = true }
         databases[database].objects.setValue(.string(bytes), at: slot)
         keyBytes += costs.text(bytes.count) - bytesBefore
         if touching { touch(database, key) }

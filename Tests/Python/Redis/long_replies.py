@@ -1,0 +1,120 @@
+"""Long replies under a limit on the nodes' memory. Usage: long_replies.py VENCEJO [quick | drill]"""
+
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import redis
+
+from harness.nodes import PROGRAM, Starter, main
+from harness.waiting import until
+
+MIB = 1 << 20
+
+
+class Limited(Starter):
+    """Nodes with 1 GiB of address space. A reply may have 64 MiB, and those that wait in a node 256 MiB."""
+
+    def start_node(self, index):
+        self.nodes[index] = self.spawn("prlimit", f"--as={1024 * MIB}", PROGRAM, "serve", "--node", f"n{index + 1}")
+
+    def client(self, index):
+        return redis.Redis(self.host, 6379 + index, socket_timeout=60, retry=None)
+
+    def send(self, index, commands):
+        """Returns a connection on which the commands were sent, and nothing was read."""
+        connection = redis.Connection(host=self.host, port=6379 + index, socket_timeout=60)
+        self.callback(connection.disconnect)
+        connection.send_packed_command([b"".join(connection.pack_commands(commands))])
+        return connection
+
+    def await_limits(self):
+        """The limits are in the log once the cluster has agreed on its feature level."""
+        script = "return #redis.call('mget', unpack(ARGV))"
+        self.client(0).set("probe", b"x" * MIB)
+        until(lambda: "too long" in str(outcome(self.client(0).eval, script, 0, *["probe"] * 70)), "limits in the log")
+
+    def check_alive(self):
+        assert all(node.poll() is None for node in self.nodes.values()), self.log()[-3000:]
+
+
+def outcome(call, *arguments):
+    try:
+        return call(*arguments)
+    except redis.ResponseError as error:
+        return error
+
+
+def shown(reply):
+    """Strings by their lengths, and errors by their first words."""
+    if isinstance(reply, list):
+        return [shown(element) for element in reply]
+    return len(reply) if isinstance(reply, bytes) else str(reply)[:14] if isinstance(reply, Exception) else reply
+
+
+def read(connection, count):
+    return [shown(outcome(connection.read_response)) for _ in range(count)]
+
+
+def quick(starter):
+    starter.serve()
+    starter.await_limits()
+    client, size = starter.client(0), 10 * MIB
+    client.set("big", b"x" * size)
+    assert shown(outcome(client.mget, ["big"] * 200)) == "reply too long"
+    assert "free memory" in str(outcome(client.setrange, "huge", 500 * MIB, "x"))
+
+    # The replies to this pipeline would not fit into the node. They are built as the client reads them.
+    late = starter.send(0, [("GET", "big")] * 150)
+    assert read(late, 2) == [size] * 2
+    assert client.info("commandstats")["cmdstat_get"]["calls"] < 10
+    late.disconnect()
+
+    # Each write runs once and in its place, although the batch is cut.
+    mixed = starter.send(0, [("INCR", "n"), ("GET", "big")] * 9 + [("PING",)])
+    assert read(mixed, 19) == [reply for number in range(1, 10) for reply in (number, size)] + [4]
+    starter.check_alive()
+
+
+def drill(starter):
+    starter.serve(nodes=3)
+    starter.await_limits()
+    client, size = starter.client(0), 20 * MIB
+    client.set("big", b"x" * size)
+    client.hset("hash", "f", b"x" * 2 * MIB)
+    client.rpush("names", *["big"] * 100)
+    too_long = [
+        ("MGET", *["big"] * 100),
+        ("HMGET", "hash", *["f"] * 1000),
+        ("HRANDFIELD", "hash", -1000, "WITHVALUES"),
+        ("SORT", "names", "BY", "nosort", "GET", "*"),
+        ("EVAL", "return redis.call('mget', unpack(ARGV))", 0, *["big"] * 100),
+    ]
+    for node in range(3):
+        for command in too_long:
+            assert read(starter.send(node, [command]), 1) == ["reply too long"], command[0]
+        transaction = starter.send(node, [("MULTI",), ("INCR", "n"), *[("GET", "big")] * 100, ("EXEC",)])
+        assert read(transaction, 103)[-1] == [node + 1] + [size] * 3 + ["reply too long"] * 97
+
+    with ThreadPoolExecutor(12) as pool:
+        script = ("EVAL", "return redis.call('get', KEYS[1])", 1, "big")
+        for commands in [[("GET", "big")] * 8, [script] * 3]:
+            connections = [starter.send(number % 3, commands) for number in range(12)]
+            time.sleep(1)
+            assert list(pool.map(read, connections, [len(commands)] * 12)) == [[size] * len(commands)] * 12
+
+    # Clients that never read make way for one that does.
+    for node in range(3):
+        stalled = [starter.send(node, [("GET", "big")] * 40) for _ in range(16)]
+        time.sleep(2)
+        until(lambda node=node: shown(outcome(starter.client(node).get, "big")) == size, "a reply", seconds=60)
+        until(lambda node=node: starter.log().count("has stopped reading") > node, "a disconnection")
+        for connection in stalled:
+            connection.disconnect()
+
+    growth = "local s = string.rep('x', 30000000) for i = 1, 100 do redis.call('set', 'grown:' .. i, s) end"
+    assert "free memory" in str(outcome(client.eval, growth, 0))
+    time.sleep(2)
+    starter.check_alive()
+
+
+main({"quick": (quick, Limited), "drill": (drill, Limited)})
