@@ -170,9 +170,14 @@ static int arena_count = 0;
 static void *visit_arenas(void *left) {
     void *volatile piece = malloc(128 << 10);
     pthread_t next;
-    if (left != NULL && pthread_create(&next, NULL, visit_arenas, (void *)((uintptr_t)left - 1)) == 0) {
+    // Stacks of the usual size could take the last addresses under `ulimit -v`.
+    pthread_attr_t small;
+    pthread_attr_init(&small);
+    pthread_attr_setstacksize(&small, 256 << 10);
+    if (left != NULL && pthread_create(&next, &small, visit_arenas, (void *)((uintptr_t)left - 1)) == 0) {
         pthread_join(next, NULL);
     }
+    pthread_attr_destroy(&small);
     free(piece);
     return NULL;
 }
@@ -209,7 +214,24 @@ void vencejo_release_heap(size_t least) {
 #endif
 }
 
+void vencejo_measure_heap(uint64_t *used, uint64_t *unused) {
+#if __GLIBC_PREREQ(2, 33)
+    struct mallinfo2 heap = mallinfo2();
+    *used = heap.uordblks + heap.hblkhd;
+    *unused = heap.fordblks;
+#else
+    *used = *unused = 0;
+#endif
+}
+
+// Further arenas take addresses in steps of 64 MiB, and what is freed in one is of no use to the threads of another. So
+// there is only one under `ulimit -v`, which must be set before the second thread allocates.
+__attribute__((constructor)) static void share_arena(void) {
+    if (vencejo_address_limit() != 0) mallopt(M_ARENA_MAX, 1);
+}
+
 void vencejo_bound_heap(int arenas) {
+    if (vencejo_address_limit() != 0) arenas = 1;
     arena_count = arenas;
     mallopt(M_ARENA_MAX, arenas);
 }

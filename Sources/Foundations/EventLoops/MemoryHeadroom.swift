@@ -7,49 +7,78 @@ package struct MemoryHeadroom: Equatable, Sendable {
     package var free: UInt64
     /// The process's resident memory.
     package var resident: UInt64
+    /// What the allocator can use beyond `free`. See `SpareHeap`.
+    package var reusable: UInt64
 
-    package init(free: UInt64, resident: UInt64) {
+    package init(free: UInt64, resident: UInt64, reusable: UInt64 = 0) {
         self.free = free
         self.resident = resident
+        self.reusable = reusable
     }
 
-    /// Whether too little is free for a keyspace's hash table to grow, or for the node to restart with the same keys.
+    /// The pressure is high once the node has only its *reserve* left: space for growing tables and queues, and for
+    /// the snapshot of its largest partition. It rises further as the reserve is used up.
     ///
     /// - Parameters:
-    ///   - isStill: whether memory was already short. It then takes clearly more to recover (hysteresis).
-    ///   - largestKeyspace: bytes of the partition with the most keys. Startup reads its snapshot before it builds the
-    ///     keys, and data that changes during a save is in memory twice. In standalone mode these are all keys.
-    package func isShort(isStill: Bool, largestKeyspace: UInt64) -> Bool {
-        let floor = reserve(largestKeyspace: largestKeyspace)
-        return free < (isStill ? floor + floor / 4 : floor)
+    ///   - former: it takes clearly more memory to leave a stage than to avoid it (hysteresis).
+    ///   - largestPartition: its bytes. Startup reads its snapshot before it builds the state, and data that changes
+    ///     during a save is in memory twice. With one key partition, these are all keys.
+    ///   - largestAtRest: the same among the partitions that are not using the reserve for a snapshot right now.
+    package func pressure(
+        after former: MemoryPressure,
+        largestPartition: UInt64,
+        largestAtRest: UInt64
+    ) -> MemoryPressure {
+        func isReached(_ stage: MemoryPressure) -> Bool {
+            let share = workingSpace >> (stage.rawValue - 1)
+            let floor = former >= stage ? share + share / 8 : share
+            // Gaps in the heap do not fit every allocation, so half of the floor must really be free.
+            let usable = free + min(reusable, floor) / 2
+            guard stage > .high else { return usable < floor + largestPartition }
+            // Writes in flight take the keys a little beyond their share, which must not stop the rooms.
+            return usable < floor || free + reusable < floor + largestAtRest / 8 * 7
+        }
+        return [.critical, .severe, .high].first(where: isReached) ?? .normal
     }
 
-    /// By about how much one partition's keys can grow before memory is short. The reserve grows with them.
-    package func roomForKeys(largestKeyspace: UInt64) -> UInt64 {
-        (free - min(free, reserve(largestKeyspace: largestKeyspace))) / 17 * 8
+    /// A 128 MiB container needs less than a whole machine.
+    private var workingSpace: UInt64 { min(64 << 20, (free + resident) / 8) + resident / 8 }
+
+    /// What is free beyond the reserve.
+    package func margin(largestPartition: UInt64) -> UInt64 { free - min(free, workingSpace + largestPartition) }
+
+    /// By about how much one partition's keys can grow before the pressure is high. The reserve grows with them.
+    package func roomForKeys(largestPartition: UInt64) -> UInt64 {
+        let available = free + min(reusable, workingSpace) / 2
+        return (available - min(available, workingSpace + largestPartition)) / 17 * 8
     }
 
-    private func reserve(largestKeyspace: UInt64) -> UInt64 {
-        // A 128 MiB container needs a smaller reserve than a whole machine.
-        min(64 << 20, (free + resident) / 8) + resident / 8 + largestKeyspace
+    /// The time until the next check. No node allocates more than a gigabyte per second, and the reserve may grow by as
+    /// much.
+    package func checkInterval(largestPartition: UInt64) -> Interval {
+        .milliseconds(min(max(50, margin(largestPartition: largestPartition) >> 21), 1000))
     }
-
-    /// The time until the next check. No node allocates more than a gigabyte per second.
-    package var checkInterval: Interval { .milliseconds(min(max(50, free >> 20), 1000)) }
 
     /// `root` is the directory that contains `proc` and `sys`. `addressSpace` is the soft limit of `ulimit -v` in
     /// bytes.
-    package static func measure(root: String = "", addressSpace: UInt64? = limit()) -> MemoryHeadroom {
+    package static func measure(
+        root: String = "",
+        addressSpace: UInt64? = limit(),
+        heap: SpareHeap = SpareHeap()
+    ) -> MemoryHeadroom {
         let status = SystemFiles.text(root + "/proc/self/status")
         let memory = SystemFiles.text(root + "/proc/meminfo")
-        var free = (SystemFiles.number(after: "MemAvailable:", in: memory) ?? .max >> 10) << 10
-        if let addressSpace, let size = SystemFiles.number(after: "VmSize:", in: status) {
-            free = min(free, addressSpace - min(addressSpace, size << 10))
-        }
+        var free = (SystemFiles.number(after: "MemAvailable:", in: memory) ?? .max >> 12) << 10
         for group in SystemFiles.controlGroups(root: root) {
             if let left = headroom(of: group, root) { free = min(free, left) }
         }
-        return MemoryHeadroom(free: free, resident: (SystemFiles.number(after: "VmRSS:", in: status) ?? 0) << 10)
+        var available = free + heap.resident
+        if let addressSpace, let size = SystemFiles.number(after: "VmSize:", in: status) {
+            let left = min(addressSpace - min(addressSpace, size << 10), available)
+            (free, available) = (min(free, left), min(available, left + heap.addresses))
+        }
+        let resident = (SystemFiles.number(after: "VmRSS:", in: status) ?? 0) << 10
+        return MemoryHeadroom(free: free, resident: resident, reusable: available - free)
     }
 
     /// All the memory that the process may have, whatever is in use at the moment.

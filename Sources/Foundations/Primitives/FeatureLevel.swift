@@ -86,6 +86,8 @@ package enum FeatureLevel {
     @inlinable package static var isolatedCopies: UInt16 { 7 }
     /// Rooms keep idempotency keys for their whole window, and refuse new ones beyond a limit in bytes.
     @inlinable package static var idempotencyMemory: UInt16 { 7 }
+    /// Nodes report their `MemoryPressure`, and owners of rooms refuse what a replica has no memory for.
+    @inlinable package static var memoryPressure: UInt16 { 7 }
     /// The limits of scripts are in the log, and relays wait for an owner that is busy with a slow command.
     @inlinable package static var longScripts: UInt16 { 7 }
     /// Entries of keys limit their replies and growth, batches may be answered in part, and relays poll for the long

@@ -395,10 +395,10 @@ package final class Broker {
 
     // MARK: Disk and memory
 
-    /// Records whether this node's memory is almost full.
-    package func onMemory(isShort: Bool) {
-        guard isShort != context.isShortOfMemory else { return }
-        context.isShortOfMemory = isShort
+    /// Records how near this node is to its memory limit.
+    package func onMemory(_ pressure: MemoryPressure) {
+        guard pressure != hub.memory else { return }
+        hub.memory = pressure
         timekeeper.broadcastPulse()
     }
 
@@ -541,8 +541,7 @@ package final class Broker {
         context.replicas[GroupID(partition: partition)]?.isServing ?? false
     }
 
-    /// Bytes of the keys in the partition that has the most, or of their snapshot if that is larger.
-    package var largestKeyspace: Int { keys.largestKeyspace }
+    package var memoryUse: MemoryUse { context.replicas.all.reduce(into: MemoryUse()) { $0.add(MemoryUse(of: $1)) } }
 
     /// Entries that this node has answered before a majority confirmed them.
     package var keyEntriesAhead: UInt64 { keys.entriesAhead }
@@ -579,6 +578,7 @@ package final class Broker {
 extension Broker: RESPBroker {
     package var featureLevel: UInt16 { context.featureLevel }
     package var knowsCluster: Bool { hub.knowsCluster }
+    package var memory: MemoryPressure { hub.memory }
     package var defersInputAfter: Instant { hub.defersInputAfter }
     package var keyPartitions: Int { settings.keyPartitions }
     package var replyMemory: ReplyMemory { context.replyMemory }

@@ -40,8 +40,8 @@ final class ShardContext {
     private(set) var doubt: LogDoubt
     /// The condition of this node's disk.
     var disk = DiskCondition.well
-    /// This node's memory is almost full.
-    var isShortOfMemory = false
+    /// This node's own.
+    var memory: MemoryPressure { hub.memory }
     /// By how much a partition's keys may grow, as last measured.
     var roomForKeys = Int.max
     let replyMemory: ReplyMemory
@@ -355,12 +355,12 @@ final class ShardContext {
         return !copies.isEmpty && !copies.contains(where: hasDiskSpace)
     }
 
-    /// True if the memory of any node with a replica of the partition is almost full.
-    func lacksMemory(_ partition: PartitionID) -> Bool {
-        guard isShortOfMemory || peers.contains(where: \.isShortOfMemory) else { return false }
-        return control.placement?.replicas[Int(partition.rawValue)].contains { node in
-            node == settings.node ? isShortOfMemory : peers.contains { $0.id == node && $0.isUp && $0.isShortOfMemory }
-        } ?? isShortOfMemory
+    /// The highest pressure among the reachable nodes with a replica of the partition.
+    func memoryPressure(on partition: PartitionID) -> MemoryPressure {
+        guard memory > .normal || peers.contains(where: { $0.memory > .normal }) else { return .normal }
+        return control.placement?.replicas[Int(partition.rawValue)].reduce(MemoryPressure.normal) { highest, node in
+            max(highest, node == settings.node ? memory : peers[node].flatMap { $0.isUp ? $0.memory : nil } ?? .normal)
+        } ?? memory
     }
 
     private func hasDiskSpace(_ node: NodeID) -> Bool {

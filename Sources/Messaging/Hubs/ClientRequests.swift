@@ -39,8 +39,8 @@ package enum RequestError: Error, Equatable, Sendable {
     case noQuorum
     /// The disks of all reachable nodes with a replica are full. Nothing was done.
     case diskFull
-    /// The memory of a node with a replica of the keys is almost full. Nothing was done.
-    case noMemory
+    /// The memory of this node, or of one with a replica, is too full for this. Nothing was done.
+    case noMemory(Growth)
     /// In Redis mode, the server has refused the message with this error. Nothing was done.
     case refusedByRedis(String)
     /// Too many requests are in flight. Nothing was done.

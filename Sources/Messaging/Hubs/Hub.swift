@@ -32,6 +32,11 @@ package final class Hub {
         get { context.writeRefusal }
         set { registrations.refuseWrites(with: newValue) }
     }
+    /// This node's own. It decides on new subscriptions and connections.
+    package var memory: MemoryPressure {
+        get { context.memory }
+        set { context.memory = newValue }
+    }
     /// The replies to the node's own commands on Redis keys, with their request numbers. The broker takes them.
     package var ownKeyReplies: [(number: UInt64, result: Result<KeyOutcome, RequestError>)] = []
     /// The answers to the broker's own counted publishes, with their request numbers. The broker takes them.
@@ -527,7 +532,7 @@ package final class Hub {
         switch operation {
         // The room may have been stored when the message was scheduled.
         case .cancel: break
-        case .advanceErasures: break
+        case .advanceErasures, .refuse: break
         case .erase(let room, let scope, let epoch):
             // Live subscribers of an editable room expect to be told. Those of other rooms expect no changes.
             guard case .messages(let offsets) = scope, policy(for: room).edits != nil else { break }

@@ -11,6 +11,8 @@ final class HubContext {
     /// See `Hub.hasCluster`.
     var hasCluster = false
     var supportsPlainChannels = false
+    /// See `Hub.memory`.
+    var memory = MemoryPressure.normal
     /// See `Hub.writeRefusal`.
     var writeRefusal: RequestError?
     /// Best-effort rooms that are still stored for their subscribers. See `DeliveryClassChanges`.

@@ -8,6 +8,8 @@ import Rooms
 package protocol RESPBroker: AnyObject {
     /// See `Hub.knowsCluster`.
     var knowsCluster: Bool { get }
+    /// See `Hub.memory`.
+    var memory: MemoryPressure { get }
     /// See `Hub.defersInputAfter`.
     var defersInputAfter: Instant { get }
     /// Returns nil if the shard has reached its session limit.

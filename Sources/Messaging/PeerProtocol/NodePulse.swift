@@ -13,8 +13,8 @@ package struct NodePulse: Equatable, Sendable {
     package var held: Interval
     /// Whether the sender's disk has space for guaranteed messages.
     package var hasDiskSpace: Bool
-    /// Whether the sender's memory is almost full.
-    package var isShortOfMemory: Bool
+    /// At most `high` below `FeatureLevel.memoryPressure`.
+    package var memory: MemoryPressure
     /// Whether the sender's links to most other nodes are lossy.
     package var hasLossyLinks: Bool
     /// Whether the sender has been away, and waits for the cluster's newest records.
@@ -26,7 +26,7 @@ package struct NodePulse: Equatable, Sendable {
         echo: Instant = .zero,
         held: Interval = .zero,
         hasDiskSpace: Bool = true,
-        isShortOfMemory: Bool = false,
+        memory: MemoryPressure = .normal,
         hasLossyLinks: Bool = false,
         isCatchingUp: Bool = false
     ) {
@@ -35,7 +35,7 @@ package struct NodePulse: Equatable, Sendable {
         self.echo = echo
         self.held = held
         self.hasDiskSpace = hasDiskSpace
-        self.isShortOfMemory = isShortOfMemory
+        self.memory = memory
         self.hasLossyLinks = hasLossyLinks
         self.isCatchingUp = isCatchingUp
     }
@@ -45,7 +45,7 @@ package struct NodePulse: Equatable, Sendable {
         writer.writeVarint(wall)
         writer.writeVarint(echo.nanoseconds)
         writer.writeVarint(held.nanoseconds)
-        let resources: UInt8 = (hasDiskSpace ? 1 : 0) | (isShortOfMemory ? 2 : 0)
+        let resources: UInt8 = (hasDiskSpace ? 1 : 0) | (memory == .normal ? 0 : 2 | (memory.rawValue - 1) << 4)
         writer.write(resources | (hasLossyLinks ? 4 : 0) | (isCatchingUp ? 8 : 0))
     }
 }
@@ -57,14 +57,18 @@ extension PeerDecoder {
         let echo = Instant(nanoseconds: try reader.readVarint())
         let held = Interval(nanoseconds: try reader.readVarint())
         let flags = try reader.readByte()
-        guard flags < 16 else { throw .malformed("room") }
+        // Bit 1 says that there is pressure, and the high bits by how many stages it exceeds `high`.
+        guard flags < 16 || flags & 2 != 0, let memory = MemoryPressure(rawValue: (flags >> 1 & 1) + (flags >> 4))
+        else {
+            throw .malformed("flags of a pulse")
+        }
         return NodePulse(
             sent: sent,
             wall: wall,
             echo: echo,
             held: held,
             hasDiskSpace: flags & 1 != 0,
-            isShortOfMemory: flags & 2 != 0,
+            memory: memory,
             hasLossyLinks: flags & 4 != 0,
             isCatchingUp: flags & 8 != 0
         )

@@ -241,6 +241,7 @@ struct PeerDecoder {
         case 1: status = .notOwner(try optionalNode())
         case 2: status = .busy
         case 3: status = .tooManyCursors
+        case 4: status = .noMemory
         case let other: throw .unknown(field: "fetch status", value: UInt64(other))
         }
         let epoch = try reader.read(UInt64.self)

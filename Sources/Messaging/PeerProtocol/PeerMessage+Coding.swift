@@ -330,6 +330,7 @@ extension FetchReply {
             writer.write(owner)
         case .busy: writer.write(UInt8(2))
         case .tooManyCursors: writer.write(UInt8(3))
+        case .noMemory: writer.write(UInt8(4))
         }
         writer.write(head.epoch)
         writer.writeVarint(head.first)

@@ -40,6 +40,8 @@ package final class RESPEdge: @unchecked Sendable {
     // Connections by the slot of their session, and by their id.
     private var sessions: ContiguousArray<RESPConnection?> = []
     private(set) var clients: [UInt64: RESPConnection] = [:]
+    /// See `hasMemoryForClient`.
+    private var clientCeiling = 16
     /// Connections that wait for a key, by ticket.
     private var tickets: [UInt64: RESPConnection] = [:]
     /// Connections that wait for replicas (WAIT).
@@ -125,6 +127,12 @@ package final class RESPEdge: @unchecked Sendable {
 
     // MARK: Connections
 
+    /// A few more clients may connect to a node that has no memory for them, because somebody has to delete keys.
+    private func hasMemoryForClient() -> Bool {
+        if !Growth.connection.isRefused(at: broker.memory) { clientCeiling = clients.count + 16 }
+        return clients.count < clientCeiling
+    }
+
     /// Accepts a new connection. Returns nil if it is to be closed.
     ///
     /// - Parameters:
@@ -147,6 +155,13 @@ package final class RESPEdge: @unchecked Sendable {
             // Other clients retry after LOADING, but not after other errors.
             let state = isDraining ? "draining" : "waiting for the state of its cluster"
             stream.write(Array("-LOADING this node is \(state), connect to another one\r\n".utf8))
+            stream.flush()
+            return nil
+        }
+        guard hasMemoryForClient() else {
+            metrics.rejectedConnections += 1
+            note(.limit) { "\(address): \(Growth.connection.refusalText)" }
+            stream.write(Array("-\(RESPConnection.noMemory(for: .connection))\r\n".utf8))
             stream.flush()
             return nil
         }

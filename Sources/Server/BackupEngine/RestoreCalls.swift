@@ -90,6 +90,7 @@ package struct RestoreCalls: Sendable {
         case .operationsUnsupported: refuse(503, "the cluster's rooms are still in Redis")
         case .noQuorum: refuse(503, "a partition has no majority: see vencejo status")
         case .diskFull: refuse(503, "the disks are full")
+        case .noMemory(let growth): refuse(503, "a node is out of memory for \(growth.name)")
         case .standby(let primary): refuse(409, RequestError.standbyText(primary: primary))
         default: refuse(503, "the cluster is too busy (\(error))")
         }

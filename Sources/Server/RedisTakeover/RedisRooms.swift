@@ -236,6 +236,7 @@ final class RedisRooms {
                 case .failure(.refused(.limitReached)):
                     throw TakeoverRefusal("there are more rooms than limits.rooms_per_partition allows: raise it")
                 case .failure(.diskFull): throw TakeoverRefusal("the disks of the cluster are full")
+                case .failure(.noMemory): throw TakeoverRefusal("a node is out of memory for the rooms")
                 default: throw TakeoverRefusal("a partition has no owner or is too busy: see vencejo status, try again")
                 }
             }

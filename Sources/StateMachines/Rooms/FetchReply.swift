@@ -9,6 +9,8 @@ package struct FetchReply: Equatable, Sendable {
         case busy
         /// The room has reached its limit of cursors. Since feature level 3.
         case tooManyCursors
+        /// A replica has no memory for a new cursor. Since feature level 7.
+        case noMemory
     }
 
     package var partition: PartitionID

@@ -9,6 +9,8 @@ import Rooms
 package protocol SessionBroker: AnyObject {
     /// See `Hub.knowsCluster`.
     var knowsCluster: Bool { get }
+    /// See `Hub.memory`.
+    var memory: MemoryPressure { get }
     /// See `Hub.defersInputAfter`.
     var defersInputAfter: Instant { get }
     /// The node is cut off from its cluster, or was cut off or paused so recently that it may not have caught up.

@@ -18,8 +18,7 @@ extension RequestError {
                 message: "disk full: no replica of the room has disk space left; nothing was done",
                 isTemporary: true
             )
-        case .noMemory:
-            ClientError(code: 100, message: "the nodes' memory is full; nothing was done", isTemporary: true)
+        case .noMemory(let growth): ClientError(code: 100, message: growth.refusalText, isTemporary: true)
         case .refusedByRedis(let reason):
             ClientError(
                 code: 100,
@@ -103,6 +102,7 @@ extension PublishOutcome {
                     + "limits.idempotency_memory",
                 isTemporary: true
             )
+        case .noMemory(let growth): RequestError.noMemory(growth).clientError
         case .changeRefused(let reason, let number): reason.clientError(number)
         case .deferred(let reason): ClientError(code: 100, message: reason.text, isTemporary: true)
         case .ambiguousRow, .migratedRow:

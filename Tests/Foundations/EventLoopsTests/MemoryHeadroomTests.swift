@@ -4,37 +4,60 @@ import TestKit
 import Testing
 
 @Suite struct MemoryHeadroomTests {
-    private func isShort(_ free: UInt64, resident: UInt64, keyspace: UInt64 = 0, isStill: Bool = false) -> Bool {
-        MemoryHeadroom(free: free << 20, resident: resident << 20)
-            .isShort(isStill: isStill, largestKeyspace: keyspace << 20)
+    /// Sizes are in MiB.
+    private func pressure(
+        _ free: UInt64,
+        resident: UInt64 = 512,
+        reusable: UInt64 = 0,
+        largest: UInt64 = 0,
+        atRest: UInt64? = nil,
+        after former: MemoryPressure = .normal
+    ) -> MemoryPressure {
+        MemoryHeadroom(free: free << 20, resident: resident << 20, reusable: reusable << 20)
+            .pressure(after: former, largestPartition: largest << 20, largestAtRest: (atRest ?? largest) << 20)
     }
 
-    @Test(
-        "a small container is not short of memory while half of it is free, and a large one is with 100 MiB",
-        arguments: [(64, 64, false), (10, 118, true), (100, 400, true), (130, 400, false), (4000, 400, false)]
-            as [(UInt64, UInt64, Bool)]
-    )
-    func short(_ free: UInt64, _ resident: UInt64, _ expected: Bool) {
-        #expect(isShort(free, resident: resident) == expected)
+    @Test("the pressure rises as the reserve is used up, and a small container needs a smaller one")
+    func stages() {
+        let found = [128, 127, 64, 63, 32, 31].map { pressure($0) }
+        #expect(found == [.normal, .high, .high, .severe, .severe, .critical])
+        #expect(pressure(64, resident: 64) == .normal && pressure(20, resident: 108) == .high)
     }
 
-    @Test("a memory shortage only ends when clearly more is free")
-    func shortStill() {
-        #expect(isShort(130, resident: 400, isStill: true) && !isShort(130, resident: 400))
-        #expect(isShort(163, resident: 800) && !isShort(164, resident: 800))
-        #expect(isShort(204, resident: 800, isStill: true) && !isShort(205, resident: 800, isStill: true))
+    @Test("a stage only ends when clearly more is free")
+    func hysteresis() {
+        #expect([143, 144].map { pressure($0, after: .high) } == [.high, .normal])
+        #expect([71, 72].map { pressure($0, after: .severe) } == [.severe, .high])
     }
 
-    @Test("one partition with all keys needs space for them once more, which many small ones do not")
-    func oneLargeKeyspace() {
-        #expect(isShort(400, resident: 400, keyspace: 300) && !isShort(400, resident: 400, keyspace: 10))
+    @Test("the largest partition needs space for its snapshot, which stops no messages while it is in use")
+    func largestPartition() {
+        #expect([528, 527, 414, 413].map { pressure($0, largest: 400) } == [.normal, .high, .high, .severe])
+        #expect(pressure(128, largest: 400) == .critical && pressure(128, largest: 400, atRest: 0) == .high)
     }
 
-    @Test("the less memory is left, the sooner it is checked again")
+    @Test("gaps that deletions leave in the heap end a shortage, as long as enough is really free")
+    func gaps() {
+        #expect([0, 47, 48].map { pressure(120, reusable: $0, after: .high) } == [.high, .high, .normal])
+        #expect([64, 63, 15].map { pressure($0, reusable: 500) } == [.normal, .high, .critical])
+    }
+
+    @Test("the nearer the reserve is, the sooner memory is checked again")
     func checkInterval() {
-        #expect(MemoryHeadroom(free: 200 << 20, resident: 0).checkInterval == .milliseconds(200))
-        #expect(MemoryHeadroom(free: .max, resident: 0).checkInterval == .seconds(1))
-        #expect(MemoryHeadroom(free: 0, resident: 0).checkInterval == .milliseconds(50))
+        let headroom = MemoryHeadroom(free: 664 << 20, resident: 0)
+        let intervals = [0, 400 << 20, 1 << 30].map { headroom.checkInterval(largestPartition: $0) }
+        #expect(intervals == [.milliseconds(300), .milliseconds(100), .milliseconds(50)])
+        #expect(MemoryHeadroom(free: 1 << 40, resident: 0).checkInterval(largestPartition: 0) == .seconds(1))
+    }
+
+    @Test("gaps count with their addresses under ulimit -v, and with their resident pages under other limits")
+    func gapsByLimit() throws {
+        let root = try TemporaryDirectory()
+        try root.write("MemAvailable: 10 kB\n", to: "proc/meminfo")
+        try root.write("VmSize:\t 1 kB\n", to: "proc/self/status")
+        let heap = SpareHeap(addresses: 700, resident: 30)
+        let found = [nil, 2024].map { MemoryHeadroom.measure(root: root.path, addressSpace: $0, heap: heap) }
+        #expect(found.map(\.free) == [10_240, 1000] && found.map(\.reusable) == [30, 700])
     }
 
     @Test(

@@ -79,6 +79,9 @@ final class MiniCluster {
     /// Messages that do not arrive, though their links are whole.
     var isLost: (_ from: NodeID, _ to: NodeID, PeerMessage) -> Bool = { _, _, _ in false }
 
+    /// Called before a snapshot that a node has received is decoded.
+    var willDecode: () -> Void = {}
+
     /// Called after each turn of a node, with what the turn has produced.
     var onTurn: (Broker, BrokerOutput) -> Void = { _, _ in }
 
@@ -242,6 +245,7 @@ final class MiniCluster {
         case .digestState(let group, let index, let state):
             broker.onStateDigested(group: group, index: index, state.digest)
         case .decodeState(let group, let index, let decode):
+            willDecode()
             broker.onStateDecoded(group: group, index: index, decode())
         case .runSlowCommand(let command):
             let answer = {

@@ -253,11 +253,14 @@ import Testing
         _ = context.control.apply(founding())
         context.disk = .full
         for (node, isShort) in [(three, false), (two, true)] {
-            _ = context.peers.record(NodePulse(sent: .zero, wall: 0, isShortOfMemory: true), from: node, at: .zero)
-            expectSame([context.lacksMemory(partition), context.lacksDiskSpace(partition)], [isShort, false])
+            _ = context.peers.record(NodePulse(sent: .zero, wall: 0, memory: .high), from: node, at: .zero)
+            expectSame(
+                [context.memoryPressure(on: partition) == .high, context.lacksDiskSpace(partition)],
+                [isShort, false]
+            )
         }
         _ = context.peers.disconnect(two)
-        expectSame([context.lacksMemory(partition), context.lacksDiskSpace(partition)], [false, true])
+        expectSame([context.memoryPressure(on: partition) == .high, context.lacksDiskSpace(partition)], [false, true])
     }
 
     @Test func `a pause of this process is no silence of its peers, and a suspected peer takes nothing over`() {

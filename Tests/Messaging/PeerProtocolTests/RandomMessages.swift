@@ -64,7 +64,9 @@ struct RandomMessages {
             request.onlyListens = request.subscribers % 2 == 0
             return .fetch(request)
         case 6:
-            let status: FetchReply.Status = [.ok, .notOwner(node()), .busy, .tooManyCursors][Int(random.below(4))]
+            let status: FetchReply.Status = [.ok, .notOwner(node()), .busy, .tooManyCursors, .noMemory][
+                Int(random.below(5))
+            ]
             var reply = FetchReply(
                 partition: partition(),
                 token: number(),
@@ -228,7 +230,7 @@ struct RandomMessages {
                     echo: Instant(nanoseconds: number()),
                     held: Interval(nanoseconds: number()),
                     hasDiskSpace: flip(),
-                    isShortOfMemory: flip(),
+                    memory: MemoryPressure.allCases[Int(random.below(4))],
                     hasLossyLinks: flip(),
                     isCatchingUp: flip()
                 )
@@ -426,7 +428,7 @@ struct RandomMessages {
             .appended(at), .duplicate(at), .duplicateUnknownOffset, .sequenceGap(expected: number()),
             .fenced(currentGeneration: number()), .unknownProducer, .limitReached, .scheduled(number()), .scheduleFull,
             .tooManyRoomsOfUser, .deferred(.fenced), .copied(applied: at.epoch, byStandby: at.offset),
-            .removed(number()), .changeRefused(.wrongVersion, number: at.offset), .idempotencyFull,
-        ][Int(random.below(15))]
+            .removed(number()), .changeRefused(.wrongVersion, number: at.offset), .idempotencyFull, .noMemory(.row),
+        ][Int(random.below(16))]
     }
 }

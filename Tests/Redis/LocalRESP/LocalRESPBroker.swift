@@ -94,6 +94,7 @@ package final class LocalRESPBroker: RESPBroker, @unchecked Sendable {
     // MARK: Sessions
 
     package var knowsCluster: Bool { true }
+    package var memory = MemoryPressure.normal
     package var defersInputAfter = Instant.distantFuture
 
     package func openSession() -> SessionID? {

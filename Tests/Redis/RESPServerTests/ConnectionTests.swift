@@ -258,6 +258,19 @@ struct ConnectionTests {
         await server.stop()
     }
 
+    @Test("A node without memory accepts a few more clients, and tells the others why not")
+    func noMemory() async throws {
+        let server = try await LocalRESPServer.start()
+        var clients = [try RESPClient(server)]
+        #expect(clients[0]("PING") == "PONG")
+        _ = try await server.onLoop { broker, _ in broker.memory = .severe }
+        for _ in 1..<16 { clients.append(try RESPClient(server)) }
+        #expect(clients.allSatisfy { $0("PING") == "PONG" })
+        #expect(try RESPClient(server).reply().contains("out of memory for new connections"))
+        #expect(clients[0]("PING") == "PONG")
+        await server.stop()
+    }
+
     @Test("Above maxclients, connections get Redis's error; a freed slot is reused")
     func maxClients() async throws {
         var settings = RESPSettings()

@@ -265,7 +265,7 @@ private final class Dialogue {
         let scripts: [(RequestError, String)] = [
             (.diskFull, "SET a 1 → -MISCONF… | PUBLISH c x → -MISCONF… | WAITAOF 1 0 1 → [:0 :0]"),
             (.busy, "SET a 1 → -LOADING too much… | PUBLISH c x → -LOADING too much… | PUBSUB NUMPAT → -LOADING…"),
-            (.noMemory, "SET a 1 → -OOM…"), (.tooLong, "SET a 1 → -ERR too long…"), (.timeout, "FLUSHALL → end"),
+            (.noMemory(.keys), "SET a 1 → -OOM…"), (.tooLong, "SET a 1 → -ERR too long…"), (.timeout, "FLUSHALL → end"),
             (.standby(primary: "p"), "SET a 1 → -READONLY… at p | PUBLISH c x → -READONLY… at p"),
             (.noQuorum, "SUBSCRIBE c → -LOADING… | WATCH a → -LOADING… | ACL SETUSER ann on → -ERR no quorum"),
         ]

@@ -256,6 +256,20 @@ struct DrainTests {
         await node.stop()
     }
 
+    @Test("a node without memory refuses new sessions with that reason, but still answers single requests")
+    func noMemory() async throws {
+        let node = try await TestNode.start()
+        await node.onLoop { broker, _ in broker.memory = .severe }
+        let answers = try ["/sse?room=a", "/streams/a"].map { path in
+            let client = try RawClient(port: node.port)
+            client.send("GET \(path) HTTP/1.1\r\nHost: x\r\n\r\n")
+            return client.response()
+        }
+        #expect(answers[0].status == 503 && answers[0].body.contains("out of memory for new connections"))
+        #expect(answers[1].status != 503)
+        await node.stop()
+    }
+
     @Test("a connection that came just before the node knew its cluster is not told of a limit")
     func earlyConnection() async throws {
         let node = try await TestNode.start()

@@ -75,6 +75,7 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
     func isBackedUp(for priority: RoomPriority) -> Bool { isBackedUp }
 
     var knowsCluster = true
+    var memory = MemoryPressure.normal
     var defersInputAfter = Instant.distantFuture
     var savesCursors = true
 

@@ -53,6 +53,9 @@ void vencejo_trim_heap(void);
 // Prefetches the cache line that contains this address.
 static inline void vencejo_prefetch(const void *address) { __builtin_prefetch(address); }
 
+// The bytes of the heap that are allocated, and those that malloc(3) keeps for later. Both are 0 before glibc 2.33.
+void vencejo_measure_heap(uint64_t *used, uint64_t *unused);
+
 // Bounds the number of malloc arenas (mallopt(3)), all of which `vencejo_release_heap` visits.
 void vencejo_bound_heap(int arenas);
 

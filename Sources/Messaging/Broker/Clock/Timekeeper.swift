@@ -97,7 +97,7 @@ final class Timekeeper {
             echo: asks ? .zero : peer.pulse?.sent ?? .zero,
             held: peer.pulse.map { context.now - $0.at } ?? .zero,
             hasDiskSpace: context.disk != .full,
-            isShortOfMemory: context.isShortOfMemory,
+            memory: min(context.memory, context.featureLevel >= FeatureLevel.memoryPressure ? .critical : .high),
             hasLossyLinks: context.peers.hasLossyLinks,
             isCatchingUp: isCatchingUp
         )

@@ -44,7 +44,7 @@ final class DigestMaker {
     }
 
     func answerRequest(_ group: GroupID, at index: LogIndex, from: LogIndex, for leader: NodeID) {
-        guard let replica = context.replicas[group], !replica.isFaulty else { return }
+        guard let replica = context.replicas[group], !replica.isFaulty, !replica.awaitsState else { return }
         if replica.raft.appliedIndex == index { return begin(replica, at: index, from: from, for: leader) }
         let nothing = ReplicaDigest(group: group, index: 0, state: 0, first: 0, log: LogDigest(firstBlock: 0))
         context.send(.digest(nothing), to: leader)

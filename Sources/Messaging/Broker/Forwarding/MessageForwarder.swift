@@ -24,6 +24,8 @@ final class MessageForwarder {
 
     static let window = InFlight.Amount(commands: 4096, bytes: 4 << 20)
     static let retryPause = Interval.milliseconds(50)
+    /// A shortage of memory lasts, and each refusal takes a log entry.
+    private static let memoryPause = Interval.seconds(1)
 
     unowned let owner: KeyOwner
     private var lanes: [PartitionID: Lane] = [:]
@@ -133,12 +135,13 @@ final class MessageForwarder {
                 lane.retryAt = nil
                 finish(first.number, first.number == number ? result : .success(0))
             }
-        case .failure where attempt == lane.attempt:
+        case .failure(let error) where attempt == lane.attempt:
             if lane.retryAt == nil { for row in lane.queue { owner.forwarded(row.entry.number, .success(0)) } }
             lane.sent = 0
             lane.sentBytes = 0
             lane.attempt = attempt + 1
-            lane.retryAt = context.now + MessageForwarder.retryPause
+            let pause = if case .noMemory = error { MessageForwarder.memoryPause } else { MessageForwarder.retryPause }
+            lane.retryAt = context.now + pause
         case .failure: break
         }
         guard !lane.queue.isEmpty else { return }

@@ -43,6 +43,9 @@ package struct BrokerStatus: Sendable {
 
     /// The bytes that this shard's replicas of rooms keep in memory.
     package struct RoomMemory: Sendable {
+        /// The rooms themselves, without what the other fields count.
+        package var rooms = 0
+        package var idempotencyKeys = 0
         package var recentMessages = 0
         package var foldedMessages = 0
         package var scheduledMessages = 0

@@ -141,6 +141,8 @@ final class StatusReporter {
         var memory = BrokerStatus.RoomMemory()
         for replica in context.replicas.all {
             replica.roomOwner?.withState { state in
+                memory.rooms += state.roomCount * PartitionState.bytesPerRoom
+                memory.idempotencyKeys += state.idempotencyBytes
                 memory.recentMessages += state.tailBytes
                 memory.foldedMessages += state.foldedBytes
                 memory.scheduledMessages += state.scheduledBytes

@@ -157,13 +157,6 @@ final class KeyAccess {
         return replicas.filter(\.saver.isSaving).map(\.group)
     }
 
-    /// Bytes of the keys in the local replica that has the most, or of their snapshot if that is larger.
-    var largestKeyspace: Int {
-        (context.settings.partitions..<context.settings.allPartitions).reduce(0) { largest, number in
-            max(largest, context.replicas[GroupID(partition: PartitionID(UInt32(number)))]?.saver.keyFootprint ?? 0)
-        }
-    }
-
     /// Entries that local owners have answered before a majority confirmed them.
     var entriesAhead: UInt64 { context.replicas.all.reduce(0) { $0 + ($1.keyOwner?.unconfirmed ?? 0) } }
 

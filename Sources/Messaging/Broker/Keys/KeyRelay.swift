@@ -2,6 +2,7 @@ import Hubs
 import Keys
 import PeerProtocol
 import Primitives
+import Rooms
 
 /// The relay of a partition of keys. It sends batches of commands to the owner as a stream, and read-only batches as
 /// separate requests.
@@ -164,7 +165,9 @@ final class KeyRelay: Relay {
 
     /// Returns why a batch is not accepted, or nil if it is.
     func refusal(ofBatch batch: ArraySlice<UInt8>) -> RequestError? {
-        if context.lacksMemory(partition), KeyBatch.takesMemory(batch) { return .noMemory }
+        if Growth.keys.isRefused(at: context.memoryPressure(on: partition)), KeyBatch.takesMemory(batch) {
+            return .noMemory(.keys)
+        }
         return refusal(of: batch, isPaced: true)
     }
 

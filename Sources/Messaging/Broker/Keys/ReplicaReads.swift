@@ -66,7 +66,7 @@ final class ReplicaReads {
     private var keys: KeyOwner? {
         guard context.acceptsWrites, context.now >= pausedUntil,
             let owner = relay.owner, owner != context.settings.node,
-            let replica = context.replicas[GroupID(partition: relay.partition)], !replica.isFaulty
+            let replica = context.replicas[GroupID(partition: relay.partition)], !replica.isFaulty, !replica.awaitsState
         else { return nil }
         return replica.keyOwner
     }

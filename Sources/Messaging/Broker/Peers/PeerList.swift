@@ -11,7 +11,7 @@ struct Peer {
     /// As the node last reported: its disk has space for guaranteed messages.
     var hasDiskSpace = true
     /// As the node last reported.
-    var isShortOfMemory = false
+    var memory = MemoryPressure.normal
     /// As the node last reported, even over an earlier link: its links to most others are lossy.
     var hasLossyLinks = false
     /// As the node last reported: it has been away, and may still have clients that were locked out meanwhile.
@@ -92,7 +92,7 @@ struct PeerList: Sequence {
         guard let index = index(of: node) else { return nil }
         peers[index].pulse = (pulse.sent, now)
         peers[index].hasDiskSpace = pulse.hasDiskSpace
-        peers[index].isShortOfMemory = pulse.isShortOfMemory
+        peers[index].memory = pulse.memory
         peers[index].hasLossyLinks = pulse.hasLossyLinks
         if exchange(&peers[index].isCatchingUp, with: pulse.isCatchingUp) { peers[index].recoveredAt = now }
         return peers[index]

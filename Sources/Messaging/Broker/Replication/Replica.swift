@@ -36,6 +36,8 @@ final class Replica {
     var waitsToServeIn: Term = 0
     /// The state of a snapshot that storage has installed and Raft has not accepted yet.
     var installed: Installed?
+    /// The state machine was emptied to make room for that of a snapshot.
+    var awaitsState = false
 
     /// The kind of state machine, with the object that holds it.
     enum Kind {
@@ -192,6 +194,7 @@ final class Replica {
 
     /// Continues from the state of a snapshot.
     func replaceState(_ state: SnapshotState) {
+        awaitsState = false
         switch (kind, state) {
         case (.rooms(let owner), .rooms(let rooms)): owner.state = rooms
         case (.keys(let owner), .keys(let keys)):

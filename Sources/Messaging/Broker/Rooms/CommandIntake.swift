@@ -66,6 +66,7 @@ final class CommandIntake {
                 message.commands[index] = state.withoutRepeatedContent(message.commands[index])
             }
         }
+        refuseGrowth(in: &message)
         guard !queues.isEmpty || owner.folds.writes.isSpilling || owner.withState({ $0.mayNeedLoading }) else {
             return gather(message.commands.indices, of: message)
         }
@@ -82,6 +83,20 @@ final class CommandIntake {
         } else {
             queues.append([waiting])
             advance()
+        }
+    }
+
+    /// Replaces the commands for which a replica has no memory. The lifecycle room is exempt: nobody would repeat its
+    /// events, and it grows only with the connections.
+    private func refuseGrowth(in message: inout PublishStream) {
+        let pressure = owner.memoryPressure
+        guard pressure > .normal else { return }
+        let lifecycle = context.lifecycle?.room
+        owner.withState { state in
+            for index in message.commands.indices {
+                let refusal = state.refusal(of: message.commands[index], at: pressure) { $0 == lifecycle }
+                if let refusal { message.commands[index] = refusal.encoded()[...] }
+            }
         }
     }
 

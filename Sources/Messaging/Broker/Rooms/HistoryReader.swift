@@ -270,7 +270,7 @@ final class HistoryReader {
     private func finish(_ read: Read) {
         guard owner.withState({ read.scan.hideLaterErasures(of: $0) }) else { return restart(read) }
         read.isOver = true
-        owner.state.cache(read.scan)
+        if context.memory == .normal { owner.state.cache(read.scan) }
         answer(read.part, with: read.scan.publications, reached: read.scan.reached)
     }
 

@@ -78,8 +78,8 @@ final class RoomCleaner {
         return deletions.mayRegister(room, owner.state, owner.audience)
     }
 
-    /// - Parameter isPressing: the partition is near its limit of rooms, so empty rooms are deleted without the grace
-    ///   period `BrokerSettings.vacancy`.
+    /// - Parameter isPressing: the partition is near its limit of rooms, or short of memory, so empty rooms are deleted
+    ///   without the grace period `BrokerSettings.vacancy`.
     func deleteRoomsIfDue(isPressing: Bool) {
         guard mayDeleteRooms(isPressing: isPressing) else { return }
         deleting.request(for: owner) { [self] _ in deleteRooms(isPressing: isPressing) }

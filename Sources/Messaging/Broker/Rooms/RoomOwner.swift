@@ -81,7 +81,8 @@ final class RoomOwner: Owner {
     func apply(_ entry: Entry) throws(DecodeError) {
         let isLeader = replica.raft.role == .leader
         try state.apply(index: entry.index, data: entry.data, into: &effects, needsEffects: isLeader) { room in
-            isServing && (audience.hasListeners(room) || expectedReaders.contains(room, at: now))
+            isServing && context.memory == .normal
+                && (audience.hasListeners(room) || expectedReaders.contains(room, at: now))
         }
     }
 
@@ -252,6 +253,12 @@ final class RoomOwner: Owner {
     override func take(_ message: PublishStream) {
         cleaner.makeSpace(for: message.commands.count)
         intake.take(message)
+    }
+
+    /// The pressure by which this owner refuses commands.
+    var memoryPressure: MemoryPressure {
+        let pressure = context.memoryPressure(on: partition)
+        return pressure > .normal && context.featureLevel >= FeatureLevel.memoryPressure ? pressure : .normal
     }
 
     /// Sends the effects of the entries that were just applied: one message of results to each relay, and one message
@@ -517,6 +524,11 @@ final class RoomOwner: Owner {
         {
             return context.send(request.reply(.tooManyCursors), to: node)
         }
+        if !request.consumer.isEmpty, request.from == 0,
+            state.refusesCursor(request.consumer, in: room, at: memoryPressure)
+        {
+            return context.send(request.reply(.noMemory), to: node)
+        }
         let time = max(state.now, context.wall)
         let readsHeld = isHeld(room, by: request.consumer)
         var head = readsHeld ? state.head(of: room) : state.head(of: room, at: time)
@@ -623,7 +635,7 @@ final class RoomOwner: Owner {
             return
         }
         updateIdempotencyLimit()
-        cleaner.deleteRoomsIfDue(isPressing: isCrowded)
+        cleaner.deleteRoomsIfDue(isPressing: isCrowded || memoryPressure > .normal)
         sweeper.tick()
     }
 

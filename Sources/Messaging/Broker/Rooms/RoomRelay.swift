@@ -240,6 +240,9 @@ final class RoomRelay: Relay {
             let answer: Result<PublishOutcome, RequestError>
             if !result.outcome.isRefusal {
                 answer = .success(result.outcome)
+            } else if case .noMemory(let growth) = result.outcome {
+                context.counters.publishesRefused += 1
+                answer = .failure(.noMemory(growth))
             } else {
                 // The command was refused because of a limit, or because of earlier commands of its producer.
                 if [.limitReached, .tableFull, .tooManyRoomsOfUser, .idempotencyFull].contains(result.outcome) {
@@ -449,6 +452,7 @@ final class RoomRelay: Relay {
                 switch reply.status {
                 case .ok: .success(reply)
                 case .tooManyCursors: .failure(.tooManyCursors)
+                case .noMemory: .failure(.noMemory(.cursor))
                 case .busy, .notOwner: .failure(.busy)
                 }
             context.notify(.fetched(token: fetch.token, fetch.room, result), to: hub)

@@ -8,6 +8,9 @@ import Rooms
 /// Replaces replicas with the snapshots that they have received, and paces the *fills*: the snapshots that new and
 /// damaged replicas request.
 final class SnapshotInstaller {
+    /// From this size on, old keys are dropped before their replacement is decoded.
+    private static let droppedKeyBytes = 16 << 20
+
     /// The number of replicas that are being filled.
     private var fills: ShardCount
     /// When the next fill may start.
@@ -61,12 +64,24 @@ final class SnapshotInstaller {
             }
         }
         replica.saver.incomingBytes = bytes.count
+        dropOldKeys(of: replica, partition)
         let settings = context.settings
         context.output.storage.append(
             .decodeState(group: group, index: index) {
                 Result { () throws(DecodeError) in try settings.stateMachine(of: partition, snapshot: bytes) }
             }
         )
+    }
+
+    /// A node has memory for its keys and their snapshot, but not for the keys that these replace as well. The disk no
+    /// longer has the old keys, and the replica takes no messages until it has the new ones.
+    private func dropOldKeys(of replica: Replica, _ partition: PartitionID) {
+        guard let owner = replica.keyOwner, replica.saver.keyFootprint >= SnapshotInstaller.droppedKeyBytes,
+            !owner.slow.isBusy, replica.isFaulty || replica.withRaft({ $0.appliedIndex == $0.commitIndex }),
+            let empty = try? context.settings.stateMachine(of: partition, snapshot: nil)
+        else { return }
+        replica.replaceState(empty)
+        replica.awaitsState = true
     }
 
     func decoded(group: GroupID, index: LogIndex, _ state: Result<SnapshotState, DecodeError>) {
@@ -93,6 +108,7 @@ final class SnapshotInstaller {
             termStarts: starts
         ) {
             replica.installed = nil
+            if replica.awaitsState { replica.fail(at: index, "a snapshot was installed that the log does not need") }
         }
         replica.scheduleWork()
     }

@@ -99,6 +99,13 @@ final class SnapshotSaver {
         return keyBytes + Int(Double(max(0, lastSizes.snapshot - lastSizes.keys)) * growth)
     }
 
+    /// The size of the rooms in memory. The index counts as of the last snapshot, and so does what only a snapshot
+    /// measures, such as cursors and producers.
+    var roomFootprint: Int {
+        guard let count = replica.roomOwner?.withState({ $0.roomCount }) else { return 0 }
+        return max(roomBytes + indexBytes, lastSizes.snapshot) + count * (PartitionState.bytesPerRoom - 64)
+    }
+
     /// A leader's snapshot has replaced the state machine.
     func noteReplaced(at index: LogIndex) {
         lastIndex = index

@@ -57,6 +57,10 @@ final class SubscribeRequests {
         // The RESP server has its own limit for Redis clients.
         let isWithinLimit = registry.subscriptionCount(of: session.slot) < context.settings.subscriptionsPerSession
         guard options.isCounted || isWithinLimit else { return fail(.tooManySubscriptions) }
+        if Growth.subscription.isRefused(at: context.memory), !name.isHidden, !ConsumerName.isInternal(options.consumer)
+        {
+            return fail(.noMemory(.subscription))
+        }
         // Reaching the node's limit is not this client's fault, and the condition is temporary.
         guard registry.reserveSubscription(limit: context.settings.maxSubscriptions) else { return fail(.busy) }
         let known = registry.room(named: name)

@@ -2,6 +2,7 @@ import Hubs
 import Keys
 import Primitives
 import RESP
+import Rooms
 
 /// Commands on keys, from the input to their key partition and back.
 extension RESPConnection {
@@ -218,6 +219,8 @@ extension RESPConnection {
     /// Redis's error code for a disk that accepts no more data.
     static let diskFull = "MISCONF the disks of all replicas are full, nothing was done"
 
+    static func noMemory(for growth: Growth) -> String { "OOM command not allowed: " + growth.refusalText }
+
     /// Returns the error for a command that was certainly not executed.
     private func keyErrorText(of error: RequestError) -> String {
         if error == .tooLong {
@@ -225,7 +228,7 @@ extension RESPConnection {
         }
         if error == .diskFull { return RESPConnection.diskFull }
         if case .standby(let primary) = error { return "READONLY " + RequestError.standbyText(primary: primary) }
-        if error == .noMemory { return "OOM command not allowed: a node that stores these keys is out of memory" }
+        if case .noMemory(let growth) = error { return RESPConnection.noMemory(for: growth) }
         // Clients retry after these errors.
         let why =
             switch error {

@@ -163,6 +163,7 @@ extension RESPConnection {
         case .noQuorum: "LOADING no quorum for this channel, nothing was done"
         case .keyed: "ERR the channel is a keyed room, which does not accept PUBLISH"
         case .diskFull: RESPConnection.diskFull
+        case .noMemory(let growth): RESPConnection.noMemory(for: growth)
         case .standby(let primary): "READONLY " + RequestError.standbyText(primary: primary)
         case .messageTooLarge(let limit): ChannelLimits.refusal(limit: limit)
         case .refused(.limitReached):

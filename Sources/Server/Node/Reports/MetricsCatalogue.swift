@@ -25,7 +25,11 @@ package enum MetricsCatalogue {
                 ]
                 .flatMap { $0 }
             ),
-            ("The process", ProcessMetrics.all.map(\.description) + ProcessMetrics.memory.map(\.description)),
+            (
+                "The process",
+                ProcessMetrics.all.map(\.description) + ProcessMetrics.memory.map(\.description)
+                    + ProcessMetrics.pressure.map(\.description)
+            ),
             (
                 "Clients",
                 NodeMetrics.gateway.map(\.description) + NodeMetrics.roles.map(\.description)

@@ -328,7 +328,8 @@ struct NodeReport: NodeReporting {
         let causes = NodeCauses(node: node.name)
         var all = causes.disk(node.disk.space, flushError: node.writer.flushError)
         all += causes.secrets(differing: node.agreement.differingSecrets)
-        all += keyMemory(brokers).map(causes.keys) ?? []
+        let shortage = causes.memory(node.memory.pressure, node.memory.use)
+        all += shortage.isEmpty ? keyMemory(brokers).map(causes.keys) ?? [] : shortage
         all += causes.clientPause(node.respServer.node.pause, at: MonotonicClock.now())
         all += causes.links(links, stopped: stopped)
         all += causes.slowLinks(links, objective: node.configuration.slo.messageP95)
@@ -387,6 +388,8 @@ struct NodeReport: NodeReporting {
         let holders: [(String, Int)] = [
             ("client_queues", sessions.queuedBytes),
             ("keys", keyBytes),
+            ("rooms", brokers.sum(\.roomMemory.rooms)),
+            ("idempotency_keys", brokers.sum(\.roomMemory.idempotencyKeys)),
             ("keyed_rooms", brokers.sum(\.roomMemory.tables)),
             ("recent_messages", brokers.sum(\.roomMemory.recentMessages)),
             ("folded_messages", brokers.sum(\.roomMemory.foldedMessages)),
@@ -395,6 +398,7 @@ struct NodeReport: NodeReporting {
             ("mesh_queues", mesh.queuedBytes),
         ]
         metrics.add(ProcessMetrics.memory, of: holders)
+        metrics.add(ProcessMetrics.pressure, of: node.memory.pressure)
         return metrics
     }
 }

@@ -507,14 +507,9 @@ final class ShardRuntime: @unchecked Sendable {
         }
         let isSlow = waited >= slowDisk
         broker.onDisk(node.disk.note(appends.isBlocked ? .full : isSlow ? .slow : .well, of: shard.index, at: now))
-        let largest = broker.largestKeyspace
-        let isShort = node.memory.isShort(
-            at: now,
-            shard: shard.index,
-            largestKeyspace: largest,
-            isAsleep: broker.isAsleep
-        )
-        broker.onMemory(isShort: isShort)
+        let use = broker.memoryUse
+        broker.onMemory(node.memory.check(at: now, shard: shard.index, use: use, isAsleep: broker.isAsleep))
+        broker.onMemory(roomForKeys: node.memory.roomForKeys)
     }
 
     /// The number of appends in progress, for metrics and status.

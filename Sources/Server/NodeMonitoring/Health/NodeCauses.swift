@@ -1,6 +1,7 @@
 import Access
 import Admin
 import BackupEngine
+import Broker
 import Cluster
 import EventLoops
 import Hubs
@@ -55,7 +56,7 @@ package struct NodeCauses {
         case .noQuorum: "it reaches no owner of their partitions. \(checkLinks)"
         case .timeout: "their owners do not answer in time. \(checkLinks), and their load and disks"
         case .diskFull: "the disks of their partitions are full. Free space, or lower log.min_free_disk"
-        case .noMemory: "a node that stores their keys is out of memory. Add memory, or set keys.max_memory"
+        case .noMemory: "a node that stores their rooms or keys is out of memory. Delete some, or add memory"
         case .redis: "Redis does not take them. Run `vencejo events --kind redis`"
         }
     }
@@ -222,6 +223,14 @@ package struct NodeCauses {
             causes.append(Cause(.warning, text, see: "FlushFailing"))
         }
         return causes
+    }
+
+    package func memory(_ pressure: MemoryPressure, _ use: MemoryUse) -> [Cause] {
+        guard pressure > .normal else { return [] }
+        let text =
+            "\(node) is out of memory for \(Growth.names(refusedAt: pressure)): \(use.summary). "
+            + "Delete rooms or keys, or add memory"
+        return [Cause(.warning, text, see: "MemoryHigh")]
     }
 
     /// Warns when the Redis keys approach or reach `maxmemory` or the capacity of the node's memory.

@@ -47,4 +47,9 @@ package struct ProcessMetrics {
         let help = "Estimated size of the data in memory, by what holds it. Excludes allocator overhead."
         return [Metric("memory_held_bytes", .gauge, help, by: "holder") { $0 }]
     }
+
+    package static var pressure: [Metric<MemoryPressure>] {
+        let help = "0, or the stage from 1 to 3 at which requests that need memory are refused. Absent in Redis mode."
+        return [Metric("memory_pressure", .gauge, help) { Int($0.rawValue) }]
+    }
 }

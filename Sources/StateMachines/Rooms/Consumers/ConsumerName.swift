@@ -11,6 +11,9 @@ package enum ConsumerName {
         user.isEmpty ? Array(name) : Array(name) + [separator] + user.prefix(limit - 1 - name.count)
     }
 
+    /// Whether the nodes use the consumer themselves, for a webhook or to invalidate keys.
+    package static func isInternal(_ consumer: [UInt8]) -> Bool { consumer.last == separator }
+
     package static func withoutUser(_ consumer: [UInt8]) -> [UInt8] {
         consumer.firstIndex(of: separator).map { Array(consumer[..<$0]) } ?? consumer
     }

@@ -120,7 +120,7 @@ extension PartitionState {
         func keepWorst() { found = Array(found.sorted { $0.lag > $1.lag }.prefix(limit)) }
         for slot in rooms.indices where rooms[slot].cursors.count > 0 {
             let last: UInt64 = rooms[slot].next - 1
-            for row in rooms[slot].cursors.rows where row.offset < last && row.consumer.last != ConsumerName.separator {
+            for row in rooms[slot].cursors.rows where row.offset < last && !ConsumerName.isInternal(row.consumer) {
                 let id = LaggingConsumer.ID(room: roomIndex.name(of: slot), name: row.consumer)
                 found.append(
                     LaggingConsumer(id: id, offset: row.offset, lag: last - row.offset, lastUsed: row.lastTime)

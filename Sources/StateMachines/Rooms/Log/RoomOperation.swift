@@ -21,6 +21,9 @@ package enum RoomOperation: Equatable, Sendable {
     /// Notes that the erasures of the room's partition have reached a stage, up to this one. The outcome is
     /// `erasureFinished`, or `changeRefused`. Since feature level 6.
     case advanceErasures(RoomName, to: ErasureLedger.Stage, upTo: ErasureLedger.Mark)
+    /// The owner logs this in place of a command for which a replica has no memory. It changes nothing, but takes the
+    /// command's number in its relay's stream. The outcome is `noMemory`. Since feature level 7.
+    case refuse(RoomName, Growth)
 
     /// The first byte of the encoding. No `PublishCommand` or `RoomPart` starts with one of these.
     private enum Tag: UInt8 {
@@ -31,12 +34,13 @@ package enum RoomOperation: Equatable, Sendable {
         case stream = 0x85
         case erase = 0x86
         case advanceErasures = 0x87
+        case refuse = 0x88
     }
 
     package var room: RoomName {
         switch self {
         case .schedule(let room, _, _), .cancel(let room, _), .clear(let room), .clearTable(let room),
-            .stream(let room, _), .erase(let room, _, _), .advanceErasures(let room, _, _):
+            .stream(let room, _), .erase(let room, _, _), .advanceErasures(let room, _, _), .refuse(let room, _):
             room
         }
     }
@@ -90,6 +94,9 @@ package enum RoomOperation: Equatable, Sendable {
             begin(.advanceErasures)
             writer.write(stage.rawValue)
             writer.writeVarints(mark.number, mark.time)
+        case .refuse(_, let growth):
+            begin(.refuse)
+            writer.write(growth.rawValue)
         }
         return writer.bytes
     }
@@ -117,6 +124,7 @@ package enum RoomOperation: Equatable, Sendable {
             }
             let mark = try ErasureLedger.Mark(number: reader.readVarint(), time: reader.readVarint())
             self = .advanceErasures(room, to: stage, upTo: mark)
+        case .refuse: self = .refuse(room, try Growth(from: &reader))
         case nil: throw .unknown(field: "room operation", value: UInt64(tag))
         }
         try reader.expectEnd()

@@ -38,6 +38,7 @@ extension PartitionState {
         case .clear(let room): return .removed(roomIndex[room].map { clearMessages(of: $0) } ?? 0)
         case .erase(let room, let scope, let epoch): return erase(scope, in: room, epoch: epoch)
         case .advanceErasures(_, let stage, let mark): return advanceErasures(to: stage, upTo: mark)
+        case .refuse(_, let growth): return .noMemory(growth)
         case .stream: preconditionFailure("`StreamWrite` decides these")
         }
     }

@@ -50,6 +50,8 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
     /// The partition's idempotency keys have reached `PartitionState.idempotencyLimit`. A retry succeeds once some have
     /// expired. Since feature level 7.
     case idempotencyFull
+    /// See `RoomOperation.refuse`. Since feature level 7.
+    case noMemory(Growth)
 
     /// A condition that does not hold is no refusal, and a `StreamReceipt` has its own verdict.
     @inlinable package var isRefusal: Bool {
@@ -117,6 +119,9 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
         case .ambiguousRow(let at): position(18, at)
         case .migratedRow(let at): position(19, at)
         case .idempotencyFull: writer.write(UInt8(20))
+        case .noMemory(let growth):
+            writer.write(UInt8(21))
+            writer.write(growth.rawValue)
         }
     }
 
@@ -148,6 +153,7 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
         case 18: self = .ambiguousRow(Position(epoch: try reader.read(), offset: try reader.readVarint()))
         case 19: self = .migratedRow(Position(epoch: try reader.read(), offset: try reader.readVarint()))
         case 20: self = .idempotencyFull
+        case 21: self = .noMemory(try Growth(from: &reader))
         default: throw .unknown(field: "publish outcome", value: UInt64(tag))
         }
     }
@@ -219,6 +225,11 @@ struct ProducerRegistry: SparseValue, Sendable {
 
     private func offset(ofOwnKey key: ArraySlice<UInt8>, of user: UserKey) -> UInt64? {
         user == .backend ? backendKeys.answer(to: key, of: user) : otherKeys.answer(to: key, of: user)
+    }
+
+    func knows(producer id: ArraySlice<UInt8>, of user: UserKey) -> Bool {
+        let name = Name(user: user, bytes: id)
+        return producers[name] != nil || producers[name.withoutUser] != nil
     }
 
     func lastSequence(ofProducer id: ArraySlice<UInt8>, of user: UserKey) -> UInt64 {

@@ -2,6 +2,7 @@ import Access
 import HTTP
 import Hubs
 import Primitives
+import Rooms
 
 /// Decides whether a new connection is served, redirected or refused, and counts connections against the node's limits.
 final class AdmissionControl {
@@ -105,8 +106,12 @@ final class AdmissionControl {
         redirectTargets.choose(context.random.next(), context.random.next())
     }
 
-    /// Returns false if there were too many new WebSockets in the last second.
+    /// New sessions are refused. Single requests are still served, because they may delete something.
+    var lacksMemory: Bool { Growth.connection.isRefused(at: context.broker.memory) }
+
+    /// Returns false if there were too many new WebSockets in the last second, or there is no memory for one.
     func takeUpgrade() -> Bool {
+        guard !lacksMemory else { return false }
         guard let rate = context.limits.upgradeRate else { return true }
         return context.configuration.nodeUpgrades?.take(rate, at: context.now)
             ?? rate.take(&upgradesFullAt, now: context.now)

@@ -190,9 +190,12 @@ final class HTTPRequest {
 
     func refuseAdmission() {
         let unavailability = edge.admission.unavailability(acceptedAt: connection.acceptedAt)
+        let limit =
+            edge.admission.lacksMemory
+            ? Growth.connection.refusalText : "the node is at its limit of connections, or of new ones per second"
         refuse(
             .serviceUnavailable,
-            unavailability ?? "the node is at its limit of connections, or of new ones per second",
+            unavailability ?? limit,
             headers: [("Retry-After", String(edge.admission.retryAfter()))],
             as: unavailability == nil ? .limit : nil
         )

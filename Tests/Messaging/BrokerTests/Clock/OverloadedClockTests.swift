@@ -19,7 +19,7 @@ struct OverloadedClockTests {
             echo: .zero + .milliseconds(sent),
             held: .milliseconds(answered - sent),
             hasDiskSpace: true,
-            isShortOfMemory: false
+            memory: .normal
         )
         for peer in members.dropFirst() { clock.hear(pulse, from: peer, at: now) }
         clock.settle(wall: Self.epoch + heard, at: now, members: members)

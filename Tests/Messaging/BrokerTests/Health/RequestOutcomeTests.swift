@@ -14,7 +14,7 @@ import Testing
         let outcomes = scene.hub.outcomes
         #expect(outcomes.served == 1 && outcomes.failed == [.timeout: 2, .noQuorum: 2])
         let kinds: [(RequestError, RequestFailure)] = [
-            (.diskFull, .diskFull), (.noMemory, .noMemory), (.refusedByRedis(""), .redis),
+            (.diskFull, .diskFull), (.noMemory(.room), .noMemory), (.refusedByRedis(""), .redis),
         ]
         for (error, kind) in kinds {
             scene.hub.receive(.received(scene.token, .failure(error)))

@@ -90,11 +90,11 @@ struct SlowCommandTests {
         let members = (0..<500).map(String.init).joined(separator: " ")
         for set in 0..<300 { _ = scene.ask("SADD s\(set) \(members)") }
         let broker = scene.cluster.broker(scene.owner)
-        let inMemory = broker.largestKeyspace
+        let inMemory = broker.memoryUse.keyBytes
         _ = broker.saveKeys()
         scene.cluster.settle()
         // Each member takes two bytes in memory, and eight in a snapshot.
-        #expect(inMemory < 300 * 500 * 3 && broker.largestKeyspace > 300 * 500 * 8)
+        #expect(inMemory < 300 * 500 * 3 && broker.memoryUse.keyBytes > 300 * 500 * 8)
     }
 
     @Test("slow commands are answered, and take effect once, if the owner changes meanwhile", arguments: [true, false])

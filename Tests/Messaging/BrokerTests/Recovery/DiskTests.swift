@@ -86,11 +86,11 @@ import Testing
             return zip(clients, numbers).map { $0.reply($1) }
         }
         let before = replies("SET k v")
-        cluster.broker(3).onMemory(isShort: true)
+        cluster.broker(3).onMemory(.high)
         cluster.run(milliseconds: 200)
-        #expect(replies("SET k w") == ["noMemory", "noMemory", "noMemory"])
-        #expect(replies("DEL k").allSatisfy { $0 != "noMemory" }, "what frees memory is allowed")
-        cluster.broker(3).onMemory(isShort: false)
+        #expect(replies("SET k w").allSatisfy { $0.hasPrefix("noMemory") })
+        #expect(replies("DEL k").allSatisfy { !$0.hasPrefix("noMemory") }, "what frees memory is allowed")
+        cluster.broker(3).onMemory(.normal)
         cluster.run(milliseconds: 200)
         #expect(replies("SET k v") == before)
     }

@@ -94,6 +94,12 @@ import Testing
         #expect(slow == ["warning The link between n3 and n1 has a round trip of 251 ms"])
     }
 
+    @Test func `a shortage of memory names what is refused, and counts rooms as well as keys`() {
+        #expect(causes.memory(.normal, MemoryUse()).isEmpty)
+        let text = heads(causes.memory(.high, MemoryUse())).joined()
+        #expect(text.contains("new rooms") && text.contains("0 rooms take") && !text.contains("new connections"))
+    }
+
     @Test func `keys are measured against the nearer of their two limits`() {
         #expect(causes.keys(KeyMemory(shareOfMaxmemory: 0.8, shareOfNode: 0.1)).isEmpty)
         let near = heads(causes.keys(KeyMemory(shareOfMaxmemory: 0.2, shareOfNode: 0.9)))

@@ -93,7 +93,7 @@ import Testing
     @Test("clients retry exactly the errors that pass, and closes are logged by their cause")
     func errors() {
         let passing: [RequestError] = [
-            .diskFull, .noMemory, .refusedByRedis(""), .standby(primary: ""), .shed, .namespaceFull,
+            .diskFull, .noMemory(.room), .refusedByRedis(""), .standby(primary: ""), .shed, .namespaceFull,
         ]
         let lasting: [RequestError] = [.tooManyCursors, .tooLong, .operationsUnsupported, .refused(.scheduleFull)]
         #expect((passing + lasting).filter(\.clientError.isTemporary) == passing)

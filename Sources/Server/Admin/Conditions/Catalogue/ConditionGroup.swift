@@ -10,7 +10,7 @@ extension ConditionGroup {
     /// messages are left out, because they are meant to grow until they reach their limits.
     static var alertingHolders: [String] {
         [
-            "scheduled_messages", "keyed_rooms", "client_queues", "pending_requests", "mesh_queues",
+            "rooms", "scheduled_messages", "keyed_rooms", "client_queues", "pending_requests", "mesh_queues",
         ]
     }
     static var linkDown: Signal { Signal.metric("mesh_link_up").below(1) }
@@ -31,6 +31,7 @@ extension ConditionGroup {
     static var memoryHigh: Signal {
         Signal.metric("process_resident_memory_bytes")
             .over(.metric("process_memory_limit_bytes")).above(0.85)
+            .or(.metric("memory_pressure").above(0))
     }
     static var keysUsage: Signal { Signal.metric("keys_memory_usage_ratio") }
     /// `keysUsage` is at least 1. `Signal` has no `>=`.

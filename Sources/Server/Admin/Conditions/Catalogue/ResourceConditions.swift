@@ -73,7 +73,7 @@ enum ResourceConditions: ConditionGroup {
         Condition(
             "MemoryHigh",
             .critical,
-            "Node {node} uses more than 85% of its memory",
+            "Node {node} is running out of memory",
             when: memoryHigh,
             for: 60,
             run: "vencejo events --kind memory"
