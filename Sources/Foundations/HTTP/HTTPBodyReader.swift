@@ -49,6 +49,9 @@ package struct HTTPBodyReader: Sendable {
     /// The number of unread bytes that the next call needs to succeed.
     package var bytesNeeded: Int { max(1, length ?? 1) }
 
+    /// The size of the chunks that were read so far.
+    package var bufferedBytes: Int { bytes.count }
+
     /// Returns the complete body, or nil if more bytes are needed. `consumed` is the number of bytes of `raw` that are
     /// no longer needed. The caller passes the rest again, or it belongs to the next request.
     package mutating func read(

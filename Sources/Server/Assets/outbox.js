@@ -27,7 +27,7 @@
  * @property {number} [limit] The most messages that may wait.
  * @property {number} [maxBufferBytes] The most bytes that may wait.
  * @property {"throw" | "drop-oldest"} [overflow] What `publish` does at either limit.
- * @property {number} [maxBytes] The server's `limits.max_size`. It closes a connection that sends more in one frame,
+ * @property {number} [maxBytes] The server's `limits.max_size`. It closes a connection that sends a larger command,
  *   so a larger message would block the outbox for ever.
  * @property {number} [subscribeTimeout] For how many milliseconds a message from an earlier page or another tab waits
  *   for this page to start the subscription that permits it.

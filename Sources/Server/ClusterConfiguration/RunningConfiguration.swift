@@ -94,11 +94,12 @@ extension ClusterConfiguration {
         return running
     }
 
-    /// Returns this configuration with the rate limits and message size limits of `new`. `limits.max_size` cannot grow
-    /// beyond its value at startup, because buffers were sized for that value.
+    /// Returns this configuration with the limits of `new` on rates, message sizes and a connection's rooms.
+    /// `limits.max_size` cannot grow beyond its value at startup, because buffers were sized for that value.
     package func adoptingLimits(of new: ClusterConfiguration) -> ClusterConfiguration {
         var running = self
         running.limits.maxSize = min(limits.maxSize, new.limits.maxSize)
+        running.limits.roomsPerConnection = new.limits.roomsPerConnection
         running.limits.publishesPerUser = new.limits.publishesPerUser
         running.limits.publishesPerAddress = new.limits.publishesPerAddress
         running.limits.upgradesPerSecond = new.limits.upgradesPerSecond

@@ -93,6 +93,9 @@ package struct AccessExplanation: Equatable, Sendable {
                     claims.permissions = []
                     notes.append("the token is for a subscription; the connection token may grant more")
                 }
+                if let excess = claims.excessRooms(over: configuration.limits.roomsPerConnection) {
+                    return .denied("limits.rooms_per_connection", "the token \(excess)")
+                }
                 identity = Identity(claims)
                 let user = SettingText.quote(String(decoding: claims.user, as: UTF8.self))
                 notes.append("the token has the user \(user) and the roles \(claims.roles)")

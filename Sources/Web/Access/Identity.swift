@@ -10,9 +10,8 @@ package struct Identity: Equatable, Sendable {
         var isAuthenticated = false
         var isVouchedFor = false
         var roles: [String] = []
-        var rooms: [RoomName] = []
+        var grants = RoomGrants()
         var details: [RoomName: RoomDetails] = [:]
-        var permissions: [RoomPermission] = []
         var info: [UInt8] = []
         var meta: [UInt8] = []
         var end: Timestamp?
@@ -42,7 +41,7 @@ package struct Identity: Equatable, Sendable {
     package var hasProvenName: Bool { $credentials.map { $0.isAuthenticated || $0.isVouchedFor } ?? false }
     package var roles: [String] { $credentials?.roles ?? [] }
     /// The rooms that the client is subscribed to on connect, in addition to those that every client gets.
-    package var rooms: [RoomName] { $credentials?.rooms ?? [] }
+    package var rooms: [RoomName] { $credentials?.grants.rooms ?? [] }
     /// The client's per-room data and permissions.
     package var details: [RoomName: RoomDetails] { $credentials?.details ?? [:] }
     /// When the client needs a new token, in milliseconds since 1970. Nil: never.
@@ -70,9 +69,8 @@ package struct Identity: Equatable, Sendable {
         credentials = Credentials(
             isAuthenticated: !claims.isGuest,
             roles: claims.roles,
-            rooms: claims.rooms,
+            grants: RoomGrants(rooms: claims.rooms, permissions: claims.permissions),
             details: claims.details,
-            permissions: claims.permissions,
             info: claims.info,
             meta: claims.meta,
             end: claims.end,
@@ -93,7 +91,7 @@ package struct Identity: Equatable, Sendable {
         if !result.details.info.isEmpty { credentials.info = result.details.info }
         if !result.meta.isEmpty { credentials.meta = result.meta }
         if let roles = result.roles { credentials.roles = roles }
-        if let permissions = result.permissions { credentials.permissions = permissions }
+        if let permissions = result.permissions { credentials.grants = RoomGrants(rooms: rooms, permissions: permissions) }
     }
 
     /// Identifies the client in logs.
@@ -107,7 +105,8 @@ package struct Identity: Equatable, Sendable {
     /// subscription token grants that permission.
     package var asPublisher: Identity {
         var widened = self
-        widened.credentials.permissions = [RoomPermission(pattern: Glob(Array("*".utf8)), actions: [.publish])]
+        let anywhere = RoomPermission(pattern: Glob(Array("*".utf8)), actions: [.publish])
+        widened.credentials.grants = RoomGrants(permissions: [anywhere])
         return widened
     }
 
@@ -125,9 +124,7 @@ package struct Identity: Equatable, Sendable {
 
     /// Whether the token itself names the room.
     func hasPermission(to action: Action, in room: RoomName) -> Bool {
-        guard let credentials = $credentials else { return false }
-        if action == .read, credentials.rooms.contains(room) { return true }
-        return credentials.permissions.contains { $0.actions.contains(action) && $0.pattern.matches(room.bytes) }
+        $credentials?.grants.allows(action, in: room) ?? false
     }
 }
 

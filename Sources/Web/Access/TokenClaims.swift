@@ -5,7 +5,7 @@ import Rooms
 package struct TokenClaims: Equatable, Sendable {
     package var user: [UInt8] = []
     package var roles: [String] = []
-    /// Rooms that the client is subscribed to from the start, at most `roomsMax`.
+    /// Rooms that the client is subscribed to from the start.
     package var rooms: [RoomName] = []
     /// Per-room data and permissions, for the rooms that have any.
     package var details: [RoomName: RoomDetails] = [:]
@@ -29,9 +29,12 @@ package struct TokenClaims: Equatable, Sendable {
     /// Unsupported claims, described for the operator. Ignoring them is safe, because they could only add permissions.
     package var ignored: [String] = []
 
-    package static let roomsMax = 128
-
     package init() {}
+
+    /// Says that there are more `rooms` than a connection may have, if there are.
+    package func excessRooms(over limit: Int) -> String? {
+        rooms.count > limit ? "names \(rooms.count) rooms, but limits.rooms_per_connection is \(limit)" : nil
+    }
 }
 
 /// The data and permissions that a token or a backend assigns to a client in one room.

@@ -9,6 +9,12 @@ package struct ClientProtocolLimits: Sendable {
     package var name = 255
     /// The deepest nesting of a message.
     package var depth = JSONScanner.maximumDepth
+    /// The largest command of Centrifugo's protocol in bytes.
+    package var command = 64 << 20
+    /// How much a connection's token and the positions in `connect` may add to that. Both grow with its rooms.
+    package var roomBytes = 0
+    /// The maximum number of positions in `connect`.
+    package var positions = JSONScanner.memberLimit
     package var base64JSON = Base64JSON.auto
 
     package init() {}

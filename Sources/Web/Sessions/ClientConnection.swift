@@ -38,10 +38,10 @@ package final class ClientConnection: ByteStreamHandler {
     private struct Extras: SparseValue {
         var permits = Permits()
         var transport: (any SessionTransport)?
-        @Sparse var fragments: FrameParser?
+        @Sparse var unfinished: WebSocketTransport.Unfinished?
 
         static var blank: Extras { Extras() }
-        var isBlank: Bool { transport == nil && permits.isEmpty && fragments == nil }
+        var isBlank: Bool { transport == nil && permits.isEmpty && unfinished == nil }
     }
 
     let edge: ClientEdge
@@ -78,9 +78,11 @@ package final class ClientConnection: ByteStreamHandler {
     /// The transport of the session.
     var transport: any SessionTransport { $extras?.transport ?? edge.webSockets }
 
-    /// The parser of a WebSocket, between the fragments of a message.
-    func takeFragments() -> FrameParser? { $extras?.fragments == nil ? nil : extras.fragments.take() }
-    func keepFragments(_ parser: FrameParser) { extras.fragments = parser }
+    func takeUnfinished() -> WebSocketTransport.Unfinished? {
+        $extras?.unfinished == nil ? nil : extras.unfinished.take()
+    }
+
+    func keep(_ unfinished: WebSocketTransport.Unfinished) { extras.unfinished = unfinished }
 
     private var permits: Permits {
         get { $extras?.permits ?? Permits() }
@@ -254,6 +256,15 @@ package final class ClientConnection: ByteStreamHandler {
         leave()
         let (short, long) = (edge.configuration.closeTimeout, edge.configuration.slowTimeout)
         stream.finish(linger: stream.queuedBytes > 0 ? max(short, long) : short)
+    }
+
+    /// Closes the connection, because others need the memory that its input takes. See `LargeInputs`.
+    func evict() {
+        switch state {
+        case .http(let exchange): exchange.refuseLargeInput()
+        case .session(let session): edge.deferred.close(session, with: .largeInput)
+        case .closing, .closed: break
+        }
     }
 
     private var closeCode: UInt16? {

@@ -26,7 +26,7 @@ package final class ClientEdge {
     let queueBytes: Int
     let version: [UInt8]
     let nodeName: [UInt8]
-    let protocolLimits: ClientProtocolLimits
+    private(set) var protocolLimits: ClientProtocolLimits
     private(set) var namespaces: NamespaceIndex
     /// The heartbeat of connections without a room that requires a tighter one.
     let heartbeat: Heartbeat
@@ -36,7 +36,8 @@ package final class ClientEdge {
     let context: EdgeContext
     private(set) var router: HTTPRouter
     package let readinessCheck = ReadinessCheck()
-    let webSockets: WebSocketTransport
+    let webSockets = WebSocketTransport()
+    let largeInputs: LargeInputs
     let admission: AdmissionControl
     private let connections = ConnectionRegistry()
     let timers: ConnectionTimers
@@ -84,17 +85,14 @@ package final class ClientEdge {
         version = Array(configuration.version.utf8)
         nodeName = Array(configuration.nodeName.utf8)
         apiKeys = configuration.apiKey.isEmpty ? [] : [BackendKey(secret: configuration.apiKey)]
-        var limits = ClientProtocolLimits()
-        limits.channel = configuration.roomNameBytes
-        limits.base64JSON = configuration.base64JSON
-        protocolLimits = limits
         heartbeat = Heartbeat(pingInterval: configuration.pingInterval, pingTimeout: configuration.pingTimeout)
         context = EdgeContext(configuration: configuration, loop: loop, broker: broker)
         namespaces = context.namespaces
+        protocolLimits = context.limits.protocols
         rooms = context.rooms
         inflater = namespaces.deflates ? MessageInflater() : nil
         router = HTTPRouter(configuration)
-        webSockets = WebSocketTransport(maxMessageSize: configuration.maxSize)
+        largeInputs = LargeInputs(context: context)
         admission = AdmissionControl(context: context)
         timers = ConnectionTimers(context: context, connections: connections)
         sessions = SessionRegistry(context: context)
@@ -150,6 +148,7 @@ package final class ClientEdge {
         var review = SettingsReview(of: new, for: self)
         context.adopt(new, review.namespaces, review.pusherApps)
         configuration = context.configuration
+        protocolLimits = context.limits.protocols
         knowsUsers = new.knowsUsers
         namespaces = review.namespaces
         if inflater == nil, namespaces.deflates { inflater = MessageInflater() }
@@ -193,7 +192,7 @@ package final class ClientEdge {
 
     /// The maximum number of unprocessed input bytes that a connection may buffer.
     package var maxTail: Int {
-        max(configuration.httpHead, configuration.httpBody, configuration.maxSize) + 65536
+        max(configuration.httpBody, 2 * context.limits.frameBytes) + 65536
     }
 
     /// The next client will be refused.
@@ -291,6 +290,7 @@ package final class ClientEdge {
             for connection in connections.slots { connection?.endDeferral() }
         }
         throttle.tick(deferred)
+        deferred.tick()
         dispatcher.announceShedMessages()
         deferred.runResumes()
         if !drainNotices.isEmpty, !broker.isBackedUp {

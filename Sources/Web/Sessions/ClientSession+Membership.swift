@@ -138,7 +138,43 @@ extension ClientSession {
         func sharesCursor(as identity: Identity) -> Bool { !cursor.isEmpty && (sharesCursor || identity.isGuest) }
     }
 
-    final func row(of name: RoomName) -> Int? { memberships.firstIndex { $0.name == name } }
+    /// Up to this many memberships are searched, and keep their order.
+    private static let fewMemberships = 32
+
+    final func row(of name: RoomName) -> Int? {
+        guard memberships.count > ClientSession.fewMemberships else { return memberships.firstIndex { $0.name == name } }
+        return extras.rows?[name].map { Int($0) }
+    }
+
+    /// The membership in a room, if the session has one.
+    final subscript(name: RoomName) -> Membership? { row(of: name).map { memberships[$0] } }
+
+    final func add(_ membership: Membership) {
+        assert(row(of: membership.name) == nil, "a session has one membership per room")
+        memberships.append(membership)
+        guard memberships.count > ClientSession.fewMemberships else { return }
+        guard extras.rows == nil else { return index(memberships.count - 1) }
+        extras.rows = [:]
+        for row in memberships.indices { index(row) }
+    }
+
+    final func removeMembership(at row: Int) -> Membership {
+        let last = memberships.count - 1
+        guard last >= ClientSession.fewMemberships else { return memberships.remove(at: row) }
+        memberships.swapAt(row, last)
+        index(row)
+        let removed = memberships.remove(at: last)
+        if last == ClientSession.fewMemberships { extras.rows = nil } else { extras.rows?[removed.name] = nil }
+        return removed
+    }
+
+    /// Call it when a membership has moved, or its name has other storage.
+    final func index(_ row: Int) {
+        guard memberships.count > ClientSession.fewMemberships else { return }
+        let name = memberships[row].name
+        extras.rows?[name] = nil
+        extras.rows?[name] = Int32(row)
+    }
 
     /// True if the client would continue in all its stored rooms.
     final var losesNothingByReconnecting: Bool {
@@ -155,9 +191,10 @@ extension ClientSession {
     /// Tells a client that has to reconnect in which rooms it may have missed messages that it will not get
     /// then. In an outage, that includes best-effort rooms, because one may have become stored meanwhile.
     final func announceUnrecoverableRooms() {
-        let known = edge.broker.roomsWithoutPosition(of: id)
-        for room in known { announceUnrecoverable(room) }
+        let rooms = edge.broker.roomsWithoutPosition(of: id)
+        for room in rooms { announceUnrecoverable(room) }
         guard edge.broker.mayBeOutOfDate else { return }
+        let known = Set(rooms)
         for membership in memberships where membership.room >= 0 && !known.contains(membership.name) {
             let isStored = edge.dispatcher.record(of: membership.room).isStored
             if !isStored || !resumes(membership) { announceUnrecoverable(membership.name) }
@@ -167,7 +204,7 @@ extension ClientSession {
     /// Announces a gap whose extent is unknown.
     final func announceUnrecoverable(_ room: RoomName) {
         let loss = MessageLoss(room: room.bytes, extent: .gap(epoch: 0, first: 0, last: 0), reason: "unrecoverable")
-        send(reply: form.frame(loss))
+        send(requested: form.frame(loss))
     }
 
     /// Applies a subscription token, or the result of the subscribe hook.
@@ -190,14 +227,14 @@ extension ClientSession {
 
     /// The broker has answered the subscribe to a room. Returns false if it is no longer wanted.
     final func settle(_ number: UInt64, _ name: RoomName) -> Bool {
-        guard let row = memberships.firstIndex(where: { $0.name == name && $0.pending == number }) else { return false }
+        guard let row = row(of: name), memberships[row].pending == number else { return false }
         memberships[row].pending = nil
         return true
     }
 
     /// Announces the messages that are missing before a subscription's first one, if there are any.
     final func announceGap(before start: Hubs.SubscribeResult, in room: RoomName) {
-        if let gap = start.gap { send(reply: form.frame(MessageLoss(gap, in: room.bytes, epoch: start.epoch))) }
+        if let gap = start.gap { send(requested: form.frame(MessageLoss(gap, in: room.bytes, epoch: start.epoch))) }
     }
 
     /// Announces missing messages of a room.
@@ -227,7 +264,7 @@ extension ClientSession {
     /// The broker has refused the subscription. If it was to replace another, the client has left the room.
     final func failed(toJoin name: RoomName) {
         guard let row = row(of: name) else { return }
-        let former = memberships.remove(at: row)
+        let former = removeMembership(at: row)
         departed(from: former)
         connection.releasePermit(inNamespace: former.namespace, keeping: memberships)
     }

@@ -17,6 +17,7 @@ class ClientSession: SessionDefaults {
     final let form: PublicationForm
     /// Who the client is. It may be known only after the upgrade.
     final private(set) var identity: Identity
+    /// Grows by `add`, and shrinks by `removeMembership`.
     final var memberships = ShortList<Membership>()
     final var extras = SessionExtras()
     /// Frames waiting for the connection to become writable. Nil if there are none.
@@ -101,13 +102,11 @@ class ClientSession: SessionDefaults {
     /// Takes a complete message from the transport.
     final func take(_ message: [UInt8], isBinary: Bool) {
         edge.metrics.messagesReceived += 1
-        // Transports only know the limit that the node started with.
-        if case let limit = edge.context.limits.maxSize, message.count > limit, limit < edge.configuration.maxSize {
-            let error = WebSocketError.messageTooBig(length: UInt64(message.count), limit: limit)
-            return close(Disconnect(code: error.closeCode.rawValue, reason: error.reason))
-        }
         receive(message, isBinary: isBinary)
     }
+
+    /// The size of the largest message that the transport may pass.
+    final var messageLimit: Int { batchesCommands ? edge.context.limits.frameBytes : edge.context.limits.maxSize }
 
     /// Backpressure: at most `max_queue` requests are in flight, and only one while the node is backed up.
     final var isBlocked: Bool { !mayRequest || hasPausedInput }
@@ -147,13 +146,12 @@ class ClientSession: SessionDefaults {
         guard !hasEnded else { return }
         let pass: RoomPass
         do throws(RoomRefusal) {
-            defer { memberships.append(membership) }
-            let addsRoom = !membership.isServerSide && !options.takesOver
+            defer { add(membership) }
             pass = try gate.admit(
                 .subscribe(connection),
                 in: membership.name,
                 grant: membership.grant,
-                addsRoom: addsRoom
+                adding: membership.isServerSide ? .given : .chosen
             )
         } catch {
             // Any other refusal means that the client's credentials have changed since it was screened.
@@ -176,6 +174,7 @@ class ClientSession: SessionDefaults {
         guard let row = row(of: name) else { return nil }
         edge.dispatcher.register(success.room, name: name, epoch: success.epoch, isStored: success.isStored)
         memberships[row].enter(success.room, named: edge.broker.roomName(of: success.room))
+        index(row)
         edge.metrics.replayed += UInt64(success.publications.count)
         if success.wasRecovering {
             if success.recovered {
@@ -203,7 +202,7 @@ class ClientSession: SessionDefaults {
             edge.noteBrokerCall()
         }
         guard let row = row(of: name) else { return }
-        let former = memberships.remove(at: row)
+        let former = removeMembership(at: row)
         departed(from: former)
         tracer?.record(.unsubscribed, .room(name), self, "left the room")
         if former.room >= 0 { forget(former.room) }
@@ -216,8 +215,9 @@ class ClientSession: SessionDefaults {
     /// Replaces a server-side subscription with the client's own. The reply overtakes the room's queued messages, and
     /// its position must not be ahead of what the client has, so they are removed and will be read again. The client
     /// never leaves the room: the new membership inherits the returned `Stay`.
-    final func takeOver(_ row: Int) -> Membership.Stay {
-        let given = memberships.remove(at: row)
+    final func takeOver(_ row: Int) throws(RoomRefusal) -> Membership.Stay {
+        try gate.checkRoomLimit(choosing: memberships[row].name)
+        let given = removeMembership(at: row)
         heartbeat.left(namespace: given.namespace)
         if given.room >= 0, edge.dispatcher.rooms[given.room]?.isStored == true {
             spill()
@@ -231,7 +231,7 @@ class ClientSession: SessionDefaults {
         // Each of the room's messages is then either written, or in the queue and about to be removed.
         flush(edge.dispatcher.delivery.take(id.slot))
         guard !hasEnded, let row = row(of: name) else { return }
-        let membership = memberships.remove(at: row)
+        let membership = removeMembership(at: row)
         departed(from: membership)
         if membership.room >= 0, let unsent {
             // The next subscription reads stored messages again, unless the room is no longer stored.
@@ -275,12 +275,17 @@ class ClientSession: SessionDefaults {
         edge.dispatcher.noteReply(to: id.slot)
     }
 
-    /// Queues a reply that may be large, of which there is at most one per request. It may exceed the queue's limit
+    /// Queues a frame of which there is at most one per request or subscription. It may exceed the queue's limit
     /// instead of closing the session. No more requests are then read until the client has caught up.
-    final func sendRequested(expecting bytes: Int = 120, _ body: (inout [UInt8]) -> Void) {
-        var frame = OutboundFrame(reply: form.frame(expecting: bytes, body))
+    final func send(requested bytes: [UInt8]) {
+        var frame = OutboundFrame(reply: bytes)
         frame.isRequested = true
-        if !hasEnded { enqueue(frame) }
+        if !hasEnded, !bytes.isEmpty { enqueue(frame) }
+    }
+
+    /// The same for a frame with one message.
+    final func sendRequested(expecting bytes: Int = 120, _ body: (inout [UInt8]) -> Void) {
+        send(requested: form.frame(expecting: bytes, body))
         edge.dispatcher.noteReply(to: id.slot)
     }
 
@@ -327,7 +332,8 @@ class ClientSession: SessionDefaults {
                 return pause(frame.room, nextOffset: frame.offset)
             } else if frame.isReply {
                 let others = queue.bytes - queue.requestedBytes + (frame.isRequested ? 0 : frame.count)
-                if others <= maxBytes, queue.count < maxFrames { break }
+                // A room may begin with a gap and a confirmation.
+                if others <= maxBytes, queue.count < maxFrames + 2 * memberships.count { break }
                 return edge.deferred.close(self, with: .slow)
             } else {
                 return countDrop(frame)
@@ -631,6 +637,7 @@ class ClientSession: SessionDefaults {
         if let unsent { edge.metrics.queuedBytes -= unsent.bytes }
         unsent = nil
         memberships = ShortList()
+        if extras.rows != nil { extras.rows = nil }
         if extras.hasGateState { extras.gate = .blank }
         ended()
         edge.remove(self)

@@ -33,12 +33,13 @@ package struct GatewayConfiguration: Sendable {
     package var nodeUpgrades: (any NodeBucket)?
 
     // Inbound.
-    /// The largest inbound message in bytes. A larger one closes the connection with 1009.
+    /// The largest inbound command in bytes. A larger one closes the connection with 1009.
     package var maxSize = 64 << 10
     /// The maximum number of unanswered requests of one connection. At this limit, reading pauses.
     package var maxQueue = 64
     package var roomNameBytes = 255
-    package var roomsPerConnection = 128
+    /// Applies to the rooms that a client chooses, and separately to those that its token or a backend gives it.
+    package var roomsPerConnection = 1024
     package var userLimits = UserLimits()
     package var httpHead = 16 << 10
     package var httpBody = 1 << 20

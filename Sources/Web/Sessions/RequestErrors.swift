@@ -36,7 +36,8 @@ extension RequestError {
         case .alreadySubscribed: .alreadySubscribed
         case .notSubscribed: ClientError(code: 103, message: "not subscribed with acknowledgements")
         case .badPosition: ClientError(code: 112, message: "the position is from another epoch, or was not delivered")
-        case .tooManySubscriptions: ClientError(code: 106, message: "too many subscriptions of this connection")
+        case .tooManySubscriptions:
+            ClientError(code: 106, message: "too many subscriptions of this connection: limits.rooms_per_connection")
         case .namespaceFull:
             ClientError(code: 111, message: "this room's namespace has too many connections", isTemporary: true)
         case .tooManyCursors:

@@ -1,4 +1,5 @@
 import Primitives
+import Rooms
 
 /// The state that many sessions never need. It costs them one pointer, and is allocated by the first change.
 struct SessionExtras {
@@ -8,6 +9,7 @@ struct SessionExtras {
         @Sparse var gate: SessionGate.State
         @Sparse var congestion: Congestion
         @Sparse var outputStamp: (any OutputStamp)?
+        var rows: [RoomName: Int32]?
     }
 
     private var storage: Storage?
@@ -43,6 +45,15 @@ struct SessionExtras {
         _modify {
             let storage = open()
             yield &storage.congestion
+        }
+    }
+
+    /// The index of each room in the session's memberships. Nil while these are few.
+    var rows: [RoomName: Int32]? {
+        get { storage?.rows }
+        _modify {
+            let storage = open()
+            yield &storage.rows
         }
     }
 

@@ -24,6 +24,8 @@ class SessionDefaults {
 
     /// Handles a complete message of the client.
     func receive(_ message: [UInt8], isBinary: Bool) {}
+    /// True if a message may hold many commands. `limits.max_size` then applies to each, which the protocol checks.
+    var batchesCommands: Bool { false }
     /// True if the rest of a message waits until replies have been sent.
     var hasPausedInput: Bool { false }
     /// Continues with paused input, and with replies that did not fit into the queue.

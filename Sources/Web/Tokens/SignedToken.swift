@@ -4,8 +4,6 @@ import Primitives
 
 /// A JSON Web Token as it is sent: header, claims and signature in base64url, separated by dots (RFC 7515, 7.1).
 struct SignedToken {
-    /// Tokens travel in HTTP headers, which servers limit to 8 or 16 KiB.
-    static let byteLimit = 16 << 10
     /// What most libraries write for a shared secret. Parsing it would take longer than checking the signature.
     static let usualHeader = Base64.url.encode(Array(#"{"alg":"HS256","typ":"JWT"}"#.utf8))
 
@@ -17,9 +15,6 @@ struct SignedToken {
     private let claimText: ArraySlice<UInt8>
 
     init(_ token: ArraySlice<UInt8>) throws(TokenRefusal) {
-        guard token.count <= SignedToken.byteLimit else {
-            throw TokenRefusal(.malformed, "the token has more than \(SignedToken.byteLimit) bytes")
-        }
         // `split` would take a quarter of the time of checking a token.
         let dot = UInt8(ascii: ".")
         guard let first = token.firstIndex(of: dot), let second = token[(first + 1)...].firstIndex(of: dot),

@@ -8,12 +8,14 @@ import Rooms
 /// that grants something is ignored and logged. One that restricts the client invalidates the token.
 /// Source: https://centrifugal.dev/docs/server/authentication, channel_token_auth, and pro/capabilities.
 extension TokenClaims {
-    /// The maximum number of rooms and permissions in one token.
+    /// The maximum number of roles in one token.
     private static let countMax = 512
     /// The size limit of `info`, which is attached to each of the client's publications.
     private static let infoMax = 4096
-    /// The size limit of all `data` combined, which has to fit into the client's queue.
+    /// The size limit of `data`, which has to fit into the client's queue.
     static let dataMax = 64 << 10
+    /// The `data` of all rooms together may have `dataMax`, or this much for each room.
+    private static let dataPerRoom = 512
 
     /// - Parameters:
     ///   - rolesName: the member with the roles.
@@ -48,9 +50,10 @@ extension TokenClaims {
             info = try TokenClaims.info(members)
             readMeta(members)
         }
-        if details.values.reduce(0, { $0 + $1.data.count }) > TokenClaims.dataMax {
+        let roomDataMax = max(TokenClaims.dataMax, rooms.count * TokenClaims.dataPerRoom)
+        if details.values.reduce(0, { $0 + $1.data.count }) > roomDataMax {
             for room in details.keys { details[room]?.data = [] }
-            ignored.append("the data of its rooms, which have more than \(TokenClaims.dataMax >> 10) KiB")
+            ignored.append("the data of its rooms, which have more than \(roomDataMax >> 10) KiB")
         }
         // `expire_at` lets the connection expire at a different time than the token. 0 means never.
         let name = members.has("expire_at") ? "expire_at" : "exp"
@@ -162,21 +165,21 @@ extension TokenClaims {
             }
             names = subscriptions.names.sorted().map { Array($0.utf8) }
         }
+        let optioned = Set(names)
         if names.isEmpty || merging, members.has("channels") {
             guard let list = members.strings("channels") else {
                 throw TokenRefusal(.malformed, "the claim channels must be a list of rooms")
             }
-            let known = Set(names)
-            names += list.filter { !known.contains($0) }
+            names += list
         }
-        guard names.count <= TokenClaims.roomsMax else {
-            throw TokenRefusal(.malformed, "the token has more than \(TokenClaims.roomsMax) rooms")
-        }
-        for name in names where !name.isEmpty {
+        var known: Set<[UInt8]> = []
+        for name in names where !name.isEmpty && known.insert(name).inserted {
             let room = try TokenClaims.room(name, "channels")
-            if !rooms.contains(room) { rooms.append(room) }
+            rooms.append(room)
             let member = String(decoding: name, as: UTF8.self)
-            guard let subscriptions, TokenClaims.isSet(member, in: subscriptions) else { continue }
+            guard let subscriptions, optioned.contains(name), TokenClaims.isSet(member, in: subscriptions) else {
+                continue
+            }
             guard let options = subscriptions.object(member) else {
                 throw TokenRefusal(.malformed, "the options of a room in subs must be an object with unique names")
             }
@@ -231,9 +234,8 @@ extension TokenClaims {
                 )
                 continue
             }
-            guard let channels = row.strings("channels"), permissions.count + channels.count <= TokenClaims.countMax
-            else {
-                ignored.append("permissions from caps.channels, which is not a list, or has too many rooms")
+            guard let channels = row.strings("channels") else {
+                ignored.append("permissions from caps.channels, which is not a list")
                 continue
             }
             var actions: Set<Action> = []

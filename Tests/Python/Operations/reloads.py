@@ -215,11 +215,11 @@ def command(starter):
     foreigner = join(starter, "hall", origin="https://b.example")
     pusher = starter.websocket("/app/shop?protocol=7")
     news = namespace("news:", "anonymous_subscribe = false", "retention = { count = 5 }")
-    wanted = ('[auth]\norigins = ["https://a.example"]', public[0], news, "[limits]\nrooms_per_connection = 77")
+    wanted = ('[auth]\norigins = ["https://a.example"]', public[0], news, "[limits]\nmax_queue = 77")
 
     (report,) = reload(starter, *wanted, options=["--dry-run"])
     assert report["clients_losing_rooms"] == 3 and "news:" in report["shortened_retention"][0], report
-    assert report["waiting_for_restart"] == ["limits.rooms_per_connection"] and not report["waiting_for_majority"]
+    assert report["waiting_for_restart"] == ["limits.max_queue"] and not report["waiting_for_majority"]
     starter.configure(*wanted, namespace("x:", "presense = true"))
     assert "presense" in starter.run("vencejo", "reload", check=False)
     request = urllib.request.Request(starter.localize("http://localhost:9000/reload"), method="POST")

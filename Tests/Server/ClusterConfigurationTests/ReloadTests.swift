@@ -57,10 +57,10 @@ import Testing
 
     @Test("other settings keep their values, and do not hold the application's back")
     func restartOnly() throws {
-        let new = "limits.rooms_per_connection = 7\nnamespace = [{ prefix = 'a:' }]"
+        let new = "limits.max_queue = 7\nnamespace = [{ prefix = 'a:' }]"
         let running = try reload("", to: new)
         #expect(running.obstacle == nil)
-        #expect(try running.current.differences(from: load(new)) == ["limits.rooms_per_connection"])
+        #expect(try running.current.differences(from: load(new)) == ["limits.max_queue"])
     }
 
     @Test("removing the last means of authentication changes nothing")

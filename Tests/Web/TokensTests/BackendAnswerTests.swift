@@ -158,19 +158,28 @@ import Tokens
         #expect(result.isExpired && result.end == nil && result.details.forcesJoinLeave == false)
     }
 
-    @Test("data is limited for the client and for all rooms together, and caps for all rows", arguments: [0, 1])
+    @Test("data is limited for the client and for all rooms together", arguments: [0, 1])
     func sums(excess: Int) throws {
         let data = String(repeating: "7", count: 65_535 + excess)
-        let rooms = String(repeating: #","a""#, count: 510 + excess)
         for members in [
             #""data":7\#(data)"#, #""subs":{"a":{"data":7},"b":{"data":\#(data)}}"#,
-            #""caps":[{"channels":["a"]},{"channels":["a"\#(rooms)]}]"#, #""meta":7\#(data)"#,
+            #""meta":7\#(data)"#,
         ] {
             let claims = try read(#"{"result":{\#(members)}}"#)
             let kept: [[UInt8]] = [claims.data, claims.meta] + claims.details.values.map { $0.data }
             #expect(claims.ignored.count == excess, "\(members.prefix(6))")
             if excess == 1 { #expect(kept.joined().isEmpty) }
         }
+    }
+
+    @Test("a backend may name 1,000 rooms with data for each, and as many in caps")
+    func manyRooms() throws {
+        let (rooms, data) = ((0..<1000).map { "\"r\($0)\"" }, String(repeating: "7", count: 100))
+        let subs = rooms.map { #"\#($0):{"data":\#(data)}"# }.joined(separator: ",")
+        let list = "[\(rooms.joined(separator: ","))]"
+        let claims = try read(#"{"result":{"subs":{\#(subs)},"channels":\#(list),"caps":[{"channels":\#(list)}]}}"#)
+        #expect(claims.rooms.count == 1000 && claims.permissions.count == 1000 && claims.ignored.isEmpty)
+        #expect(claims.details.values.count { $0.data.count == 100 } == 1000)
     }
 
     @Test("a backend may close with 3000 to 4999, and its error is cut to 1,000 bytes")

@@ -129,7 +129,6 @@ import Testing
             (String(repeating: "a", count: 1 << 20), .malformed),
             (try token(#"{"sub":"ann","sub":"bob"}"#), .malformed), (try token(#"["ann"]"#), .malformed),
             (try token(#"{"sub":"ann"}"#, secret: "another"), .signature),
-            (try token("{}" + String(repeating: " ", count: 12 << 10)), .malformed),
         ]
         for (token, reason) in cases { #expect(refusal(of: token, by: own) == reason, "\(token.prefix(200))") }
         #expect(refusal(of: good, by: own) == nil)
@@ -412,12 +411,10 @@ import Testing
         #expect(refusal(of: try token(#"{\#(head),"roles":"one"}"#), by: keys) == nil, "one role needs no list")
     }
 
-    @Test("a token may have 16 KiB, and one without a key id is tried against eight keys")
+    @Test("a token may name 1,000 rooms, and one without a key id is tried against eight keys")
     func limits() throws {
-        let longest = try token("{}" + String(repeating: " ", count: 12_225))
-        #expect(longest.utf8.count == 16_384)
-        #expect(refusal(of: longest, by: try keys()) == nil)
-        #expect(refusal(of: longest + "A", by: try keys()) == .malformed)
+        let long = try token(#"{"channels":\#((0..<1000).map { "conversations:of-acme:\($0)" })}"#)
+        #expect(try keys().verify(Array(long.utf8)[...], at: Self.now).rooms.count == 1000)
         for others in [7, 8] {
             let rows = String(repeating: #"{"kty":"oct","k":"AQ"},"#, count: others)
             let set = try keys(secret: "", file: #"{"keys":[\#(rows){"kty":"oct","k":"b25l"}]}"#)

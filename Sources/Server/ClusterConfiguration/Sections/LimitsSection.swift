@@ -24,7 +24,7 @@ extension ClusterConfiguration {
         package var compressionWindowBits = 15
         package var compressionMemoryLevel = 8
         package var roomNameBytes = 255
-        package var roomsPerConnection = 128
+        package var roomsPerConnection = 1024
         package var subscriptions = 2_000_000
         package var roomsPerPartition = 65_536
         package var roomsPerUser = 0
@@ -142,9 +142,10 @@ extension ClusterConfiguration.Limits {
             \.maxSize,
             128...(64 << 20),
             """
-            Maximum size of a message from a client. A larger one closes a WebSocket with code 1009, and is rejected \
-            by the HTTP API. Redis clients may publish 4 MiB regardless of this setting. JSON is measured as received: \
-            some libraries escape each Cyrillic letter as six bytes, such as `\\u0436`.
+            Maximum size of a message from a client, or of each command in a frame. A larger one closes a WebSocket \
+            with code 1009, and is rejected by the HTTP API. Redis clients may publish 4 MiB regardless of this \
+            setting. JSON is measured as received: some libraries escape each Cyrillic letter as six bytes, such as \
+            `\\u0436`.
             """
         ).reloading,
         .integer(
@@ -194,8 +195,11 @@ extension ClusterConfiguration.Limits {
             "rooms_per_connection",
             \.roomsPerConnection,
             1...65536,
-            "Maximum rooms that a connection may subscribe to, not counting server-side subscriptions."
-        ),
+            """
+            Maximum rooms that a connection may subscribe to. Its token, the connect hook and the HTTP API may add as \
+            many again. The broadcast room and the personal room do not count.
+            """
+        ).reloading,
         .integer(
             "subscriptions",
             \.subscriptions,
@@ -240,7 +244,10 @@ extension ClusterConfiguration.Limits {
             "http_head",
             \.httpHead,
             1024...(1 << 20),
-            "Maximum size of an HTTP request's line and headers. Larger requests get HTTP 431."
+            """
+            Maximum size of an HTTP request's line and headers, apart from a web client's rooms, positions and token. \
+            Larger requests get HTTP 431.
+            """
         ),
         .size(
             "http_body",

@@ -1,7 +1,7 @@
 import JSON
 import Primitives
 
-/// Why a frame is not of this protocol at all, which closes the connection with `Disconnect.badRequest` (3501).
+/// Why the rest of a frame cannot be read, which closes the connection.
 package enum ClientFrameError: Error, Equatable {
     case json(JSONError)
     /// Malformed Protobuf, or a length beyond the end of the frame.
@@ -10,6 +10,8 @@ package enum ClientFrameError: Error, Equatable {
     case empty
     /// A value that is not an object.
     case notAnObject(at: Int)
+    /// A command exceeds `ClientProtocolLimits.command`.
+    case tooLarge(limit: Int)
 }
 
 /// Decodes a frame of the Centrifugo client protocol v2. A frame has one or more commands: in JSON separated by line
@@ -30,8 +32,10 @@ package struct ClientFrameDecoder {
     private let limits: ClientProtocolLimits
     private var position = 0
     private var count = 0
+    /// How much of the last command counts towards `ClientProtocolLimits.roomBytes`.
+    private var roomBytes = 0
 
-    /// The slices in the commands share the storage of `frame`.
+    /// The slices in the commands share the storage of `frame`, unless it is larger than one command may be.
     package init(
         _ frame: ArraySlice<UInt8>,
         format: ClientFormat = .json,
@@ -57,6 +61,63 @@ package struct ClientFrameDecoder {
 
     /// Returns the next command, or nil at the end of the frame. Must not be called again after an error.
     package mutating func next() throws(ClientFrameError) -> ClientCommand? {
+        guard frame.count > limits.command else { return try nextInPlace() }
+        guard let bytes = try skipCommand() else { return nil }
+        let tooLarge = ClientFrameError.tooLarge(limit: limits.command)
+        guard bytes.count - limits.roomBytes <= limits.command else { throw tooLarge }
+        // The copy keeps a command that waits for a backend from holding on to the whole frame.
+        var single = ClientFrameDecoder(ArraySlice(bytes.withUnsafeBytes { [UInt8]($0) }), format: format, limits: limits)
+        let command = Result { () throws(ClientFrameError) in try single.nextInPlace(isDelimited: false) }
+        guard bytes.count - single.roomBytes <= limits.command else { throw tooLarge }
+        return try command.get()
+    }
+
+    /// Cuts the rest of the frame between commands, into frames of at most `size` bytes. Returns nil if that is
+    /// impossible.
+    package func split(atMost size: Int) -> [ArraySlice<UInt8>]? {
+        var (decoder, start, parts) = (self, position, [ArraySlice<UInt8>]())
+        while frame.count - start > size {
+            let end = decoder.position
+            guard (try? decoder.skipCommand()) != nil, decoder.position - end <= size else { return nil }
+            guard decoder.position - start > size else { continue }
+            parts.append(frame.dropFirst(start).prefix(end - start))
+            start = end
+        }
+        return parts + [frame.dropFirst(start)]
+    }
+
+    /// Returns the bytes of the next command without decoding it, or nil at the end of the frame.
+    private mutating func skipCommand() throws(ClientFrameError) -> ArraySlice<UInt8>? {
+        guard !isAtEnd else { return nil }
+        defer { count += 1 }
+        if format == .protobuf {
+            var reader = ProtobufReader(frame.dropFirst(position))
+            defer { position = frame.count - reader.rest.count }
+            return try reader.message()
+        }
+        let (range, end) = frame.withUnsafeBytes { [position] raw -> (Range<Int>, Int) in
+            var scanner = JSONScanner(raw, from: position, depthLimit: .max)
+            scanner.skipWhitespace()
+            guard !scanner.isAtEnd else { return (position..<raw.count, raw.count) }
+            let start = scanner.position
+            do throws(JSONError) {
+                _ = try scanner.value()
+            } catch {
+                let rest = UnsafeRawBufferPointer(rebasing: raw[start...])
+                let end = start + BrokenCommand(rest, JSONError(error.kind, at: error.position - start)).length
+                return (start..<end, end)
+            }
+            let range = start..<scanner.position
+            scanner.skipWhitespace()
+            return (range, scanner.position)
+        }
+        position = end
+        return frame.dropFirst(range.lowerBound).prefix(range.count)
+    }
+
+    /// - Parameter isDelimited: a Protobuf command follows its length. Otherwise it is the whole frame.
+    private mutating func nextInPlace(isDelimited: Bool = true) throws(ClientFrameError) -> ClientCommand? {
+        if format == .protobuf, !isDelimited { return decode(protobuf: frame) }
         if format == .protobuf { return try nextProtobuf() }
         // `withUnsafeBytes` does not support typed errors, so the error is returned as a value.
         return try frame.withUnsafeBytes { raw -> Result<ClientCommand?, ClientFrameError> in
@@ -73,7 +134,12 @@ package struct ClientFrameDecoder {
         count += 1
         let message = try reader.message()
         position = frame.count - reader.rest.count
+        return decode(protobuf: message)
+    }
+
+    private mutating func decode(protobuf message: ArraySlice<UInt8>) -> ClientCommand {
         var command = ProtobufCommandReader(limits: limits)
+        defer { roomBytes = command.roomBytes }
         return command.read(message)
     }
 
@@ -101,6 +167,7 @@ package struct ClientFrameDecoder {
             return broken.command
         }
         position = reader.scanner.position
+        roomBytes = command.roomBytes
         return command.finish(isBad: reader.isBad)
     }
 }
@@ -112,6 +179,8 @@ private struct CommandReader {
     private var hasMembers = false
     private var method: ClientCommand.Method?
     private var isRepeated = false
+    /// See `ClientProtocolLimits.roomBytes`.
+    private(set) var roomBytes = 0
 
     init(limits: ClientProtocolLimits) { self.limits = limits }
 
@@ -135,7 +204,10 @@ private struct CommandReader {
             let (method, data) = try rpc(&reader)
             set(.rpc(method: method, data: data))
         case "send": set(.send(data: try rpc(&reader).data))
-        case "refresh": set(.refresh(token: try token(&reader).token))
+        case "refresh":
+            let token = try token(&reader).token
+            roomBytes = token.count
+            set(.refresh(token: token))
         case "sub_refresh":
             let (channel, token) = try token(&reader)
             requireChannel(channel, &reader)
@@ -207,8 +279,9 @@ private struct CommandReader {
         return (method, data)
     }
 
-    private func connect(_ reader: inout FieldReader) throws(JSONError) -> ConnectRequest {
+    private mutating func connect(_ reader: inout FieldReader) throws(JSONError) -> ConnectRequest {
         var request = ConnectRequest()
+        var positionBytes = 0
         let limits = limits
         try reader.object { (reader, name) throws(JSONError) in
             switch name {
@@ -217,7 +290,9 @@ private struct CommandReader {
             case "name": request.name = try reader.text(limit: limits.name)
             case "version": request.version = try reader.text(limit: limits.name)
             case "subs":
-                try reader.object(namesAreData: true) { (reader, name) throws(JSONError) in
+                let start = reader.scanner.position
+                defer { positionBytes = reader.scanner.position - start }
+                try reader.object(namesAreData: true, limit: limits.positions) { (reader, name) throws(JSONError) in
                     var entry = SubscribeRequest()
                     try subscribe(&reader, into: &entry)
                     // The member's name is the channel, even if the entry has another one.
@@ -232,6 +307,7 @@ private struct CommandReader {
             default: try reader.skip()
             }
         }
+        roomBytes = request.token.count + positionBytes
         return request
     }
 

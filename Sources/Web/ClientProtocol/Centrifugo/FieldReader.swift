@@ -12,6 +12,9 @@ struct FieldReader {
     /// Field names match in any letter case.
     var ignoresCase = true
 
+    /// Up to this many members, reading an object again is the cheapest way to find a duplicate name.
+    private static let fewMembers = 16
+
     /// - Parameter depthLimit: applies to values that are forwarded. Other values may be nested to any depth.
     init(_ raw: UnsafeRawBufferPointer, frame: ArraySlice<UInt8>, from position: Int, depthLimit: Int) {
         self.scanner = JSONScanner(raw, from: position, depthLimit: .max)
@@ -26,6 +29,7 @@ struct FieldReader {
     @discardableResult
     mutating func object(
         namesAreData: Bool = false,
+        limit: Int = JSONScanner.memberLimit,
         _ body: (inout FieldReader, MemberName) throws(JSONError) -> Void
     ) throws(JSONError) -> Bool {
         guard try scanner.peek() == UInt8(ascii: "{") else {
@@ -38,11 +42,18 @@ struct FieldReader {
         let ignoresCase = ignoresCase && !namesAreData
         var seen: UInt64 = 0
         var count = 0
+        var names: Set<[UInt8]>?
         while let token = try scanner.nextMember() {
             let name = MemberName(token, scanner, ignoresCase: ignoresCase)
             count += 1
-            guard count <= JSONScanner.memberLimit else {
-                throw JSONError(.tooManyMembers, at: token.range.lowerBound)
+            guard count <= limit else { throw JSONError(.tooManyMembers, at: token.range.lowerBound) }
+            guard count <= FieldReader.fewMembers else {
+                if names == nil { names = try FieldReader.names(before: name, from: start, ignoresCase: ignoresCase) }
+                guard names?.insert(Array(name.text.utf8)).inserted == true else {
+                    throw JSONError(.duplicateMember, at: token.range.lowerBound)
+                }
+                try body(&self, name)
+                continue
             }
             // A one-word filter of the names seen so far. Only a hit requires a comparison with the earlier names.
             let bit: UInt64 = 1 << (name.hash & 63)
@@ -78,6 +89,17 @@ struct FieldReader {
             }
             _ = try earlier.value()
         }
+    }
+
+    private static func names(before name: MemberName, from start: JSONScanner, ignoresCase: Bool) throws(JSONError)
+        -> Set<[UInt8]>
+    {
+        var (earlier, names) = (start, Set<[UInt8]>())
+        while let token = try earlier.nextMember(), token.range.lowerBound < name.token.range.lowerBound {
+            names.insert(Array(MemberName(token, earlier, ignoresCase: ignoresCase).text.utf8))
+            _ = try earlier.value()
+        }
+        return names
     }
 
     func slice(_ range: Range<Int>) -> ArraySlice<UInt8> {

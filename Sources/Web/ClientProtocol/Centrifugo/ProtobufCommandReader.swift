@@ -8,6 +8,8 @@ struct ProtobufCommandReader {
 
     private let limits: ClientProtocolLimits
     private var isBad = false
+    /// See `ClientProtocolLimits.roomBytes`.
+    private(set) var roomBytes = 0
 
     init(limits: ClientProtocolLimits) { self.limits = limits }
 
@@ -55,7 +57,10 @@ struct ProtobufCommandReader {
         case 13:
             let (method, data) = try remoteCall(message)
             return .rpc(method: method, data: data)
-        case 14: return .refresh(token: try text(1, of: message))
+        case 14:
+            let token = try text(1, of: message)
+            roomBytes = token.count
+            return .refresh(token: token)
         case 15: return .subRefresh(channel: try onlyChannel(message), token: try text(2, of: message))
         default: return try acknowledge(message, isNegative: field.number == 1002)
         }
@@ -139,10 +144,15 @@ struct ProtobufCommandReader {
     private mutating func connect(_ message: ArraySlice<UInt8>) throws(ClientFrameError) -> ConnectRequest {
         var request = ConnectRequest()
         var reader = ProtobufReader(message)
+        var unread = message.count
         while let field = try reader.next() {
+            if field.number == 1 || field.number == 3 { roomBytes += unread - reader.rest.count }
+            unread = reader.rest.count
             switch field.number {
             case 1: request.token = text(field)
             case 2: request.data = bytes(field)
+            case 3 where request.subscriptions.count == limits.positions: isBad = true
+            case 6 where request.headers.count == JSONScanner.memberLimit: isBad = true
             case 3:
                 let (name, value) = try entry(field)
                 var subscription = try subscribe(value)

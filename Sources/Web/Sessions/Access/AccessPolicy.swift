@@ -75,14 +75,18 @@ final class AccessPolicy {
         )
     }
 
+    /// The server-side rooms that a client gets whatever its token says.
+    func standardRooms(of identity: Identity) -> [RoomName] {
+        identity.personalRoom.map { commonRooms + [$0] } ?? commonRooms
+    }
+
     /// Returns the rooms that every connection of this client is subscribed to, without those that it may not read.
     func serverRooms(of identity: Identity) -> [RoomName] {
         func mayRead(_ room: RoomName) -> Bool {
             let rules = context.namespaces[context.namespaces.row(of: room)]
             return Access.decide(identity, .read, room, under: rules.access) == nil
         }
-        var names = commonRooms
-        if let personal = identity.personalRoom { names.append(personal) }
+        var names = standardRooms(of: identity)
         if !identity.rooms.isEmpty { names += identity.rooms.filter { !names.contains($0) } }
         return names.allSatisfy(mayRead) ? names : names.filter(mayRead)
     }

@@ -37,7 +37,7 @@ struct AccessRequest {
     let room: RoomName
     /// What has admitted the client to the room, beyond the permissions of its identity.
     var grant: RoomGrant.Source?
-    /// How many rooms the connection has chosen already. Nil unless the request adds another.
+    /// How many rooms of its kind the connection has already. Nil unless the request adds another, near the limit.
     var heldRooms: Int?
     /// The credentials of a session can be refreshed, so `SessionExpiry` decides when they end.
     var isFromSession = false

@@ -7,6 +7,8 @@ import Rooms
 final class ClientAuthenticator {
     /// How long an SDK has to refresh its token. It only requests a new one once the old one has expired.
     private static let grace = Interval.seconds(25)
+    /// An SDK sends the tokens of all its rooms in one frame when it reconnects.
+    private static let subscriptionTokenMax = 16 << 10
 
     private let context: EdgeContext
     private let sessions: SessionRegistry
@@ -60,7 +62,11 @@ final class ClientAuthenticator {
         on connection: [UInt8] = []
     ) throws(TokenRefusal) -> TokenClaims {
         guard let tokens = context.configuration.tokens else { throw TokenRefusal.withoutKeys }
+        if case let limit = ClientAuthenticator.subscriptionTokenMax, room != nil, token.count > limit {
+            throw TokenRefusal(.malformed, "a subscription token has at most \(limit) bytes")
+        }
         let claims = try tokens.verify(token, at: context.wall)
+        if let excess = excessRooms(in: claims) { throw TokenRefusal(.mismatch, "the token \(excess)") }
         guard claims.subscription == room else {
             let other = room == nil ? "for a subscription, not for a connection" : "not for this subscription"
             throw TokenRefusal(.mismatch, "the token is \(other): channel")
@@ -75,6 +81,10 @@ final class ClientAuthenticator {
         guard !revocations.cover(claims.user, since: claims.issued) else { throw TokenRefusal.revoked }
         guard revocations.isComplete else { throw TokenRefusal.unchecked }
         return claims
+    }
+
+    private func excessRooms(in claims: TokenClaims) -> String? {
+        claims.excessRooms(over: context.configuration.roomsPerConnection)
     }
 
     func isRevoked(_ identity: Identity) -> Bool {
@@ -104,6 +114,11 @@ final class ClientAuthenticator {
             guard !claims.isGuest || context.configuration.allowsAnonymous else {
                 let cause = "the backend names no user, and no namespace admits anonymous clients"
                 return done(.failure(ConnectRefusal(.disconnect(.permissionDenied), because: cause)))
+            }
+            if let excess = excessRooms(in: claims) {
+                // The client returns by itself once the limit is raised, or the backend names fewer rooms.
+                let error = ClientError(code: 106, message: "the backend \(excess)", isTemporary: true)
+                return done(.failure(ConnectRefusal(.error(error), because: error.message)))
             }
             noteIgnored(claims, "the auth.connect_url result")
             done(answer)

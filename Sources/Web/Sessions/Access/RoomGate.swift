@@ -210,11 +210,14 @@ final class RoomGate {
         }
     }
 
+    func checkRoomLimit(for request: AccessRequest) throws(RoomRefusal) {
+        guard let held = request.heldRooms, !allows(rooms: held + 1) else { return }
+        policy.deny(.read, request.room, to: request.identity, because: .roomLimit)
+        throw RoomRefusal(limit: .tooManySubscriptions)
+    }
+
     private func chargeSubscription(for request: AccessRequest, _ namespace: Int32) throws(RoomRefusal) {
-        if let held = request.heldRooms, !allows(rooms: held + 1) {
-            policy.deny(.read, request.room, to: request.identity, because: .roomLimit)
-            throw RoomRefusal(limit: .tooManySubscriptions)
-        }
+        try checkRoomLimit(for: request)
         if case .subscribe(let connection) = request.operation, !connection.acquirePermit(inNamespace: namespace) {
             policy.deny(.read, request.room, to: request.identity, because: .namespaceQuota)
             throw RoomRefusal(limit: .namespaceFull)

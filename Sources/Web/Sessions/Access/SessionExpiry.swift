@@ -44,7 +44,8 @@ struct SessionExpiry {
 
     func handleDue() {
         if session.extras.tokenDeadline <= edge.now { refreshConnection() }
-        while let row = session.memberships.firstIndex(where: { $0.tokenDeadline <= edge.now }) {
+        for due in session.memberships where due.tokenDeadline <= edge.now {
+            guard let row = session.row(of: due.name) else { continue }
             session.memberships[row].tokenDeadline = .distantFuture
             refresh(session.memberships[row])
         }
@@ -73,8 +74,9 @@ struct SessionExpiry {
         guard let hook = hook(for: expired) else { return expel(from: expired.name) }
         ask(hook, about: expired.guardedRoom) { result in
             // The client may have subscribed again in the meantime.
-            let row = session.memberships.firstIndex { $0.name == expired.name && $0.tokenEnd == expired.tokenEnd }
-            guard let row else { return }
+            guard let row = session.row(of: expired.name), session.memberships[row].tokenEnd == expired.tokenEnd else {
+                return
+            }
             // Only a new subscription can be hidden.
             guard let result, !result.details.isHidden || expired.details.isHidden else {
                 return expel(from: expired.name)

@@ -11,6 +11,17 @@ import Rooms
 struct SessionGate {
     typealias Done<Value> = (Result<Value, RoomRefusal>) -> Void
 
+    /// `limits.rooms_per_connection` applies to each kind by itself.
+    enum RoomKind {
+        /// The client has asked for the room.
+        case chosen
+        /// Its token or a backend has.
+        case given
+    }
+
+    /// SDKs drop their connection if a subscribe takes 5 s, and then send all of them again.
+    private static let longestBacklog = Interval.milliseconds(3500)
+
     /// What the gate keeps in each session.
     struct State: SparseValue {
         fileprivate var headers: ForwardedHeaders.List
@@ -88,20 +99,35 @@ struct SessionGate {
         }
     }
 
-    /// - Parameter addsRoom: the request counts against `limits.rooms_per_connection`.
+    /// - Parameter kind: the request counts against `limits.rooms_per_connection`.
     func admit(
         _ operation: AccessRequest.Operation,
         in room: RoomName,
         grant: RoomGrant.Source? = nil,
-        addsRoom: Bool = false
+        adding kind: RoomKind? = nil
     ) throws(RoomRefusal) -> RoomPass {
         var request = request(operation, in: room, grant: grant)
-        if addsRoom {
-            request.heldRooms = (0..<session.memberships.count).count { !session.memberships[$0].isServerSide }
-        }
+        if let kind { request.heldRooms = heldRooms(kind, before: room) }
         var allowance = borrowAllowance()
         defer { restore(allowance) }
         return try edge.gate.admit(request, &allowance)
+    }
+
+    /// Refuses a client that may not choose another room.
+    func checkRoomLimit(choosing room: RoomName) throws(RoomRefusal) {
+        var request = request(.subscribe(session.connection), in: room, grant: nil)
+        request.heldRooms = heldRooms(.chosen, before: room)
+        try edge.gate.checkRoomLimit(for: request)
+    }
+
+    /// Nil if the room is within the limit anyway.
+    private func heldRooms(_ kind: RoomKind, before room: RoomName) -> Int? {
+        let count = session.memberships.count
+        guard !edge.gate.allows(rooms: count + 1) else { return nil }
+        let given = (0..<count).count { session.memberships[$0].isServerSide }
+        guard kind == .given else { return count - given }
+        let standard = edge.policy.standardRooms(of: session.identity)
+        return standard.contains(room) ? nil : given - standard.count { session[$0]?.isServerSide == true }
     }
 
     private func request(_ operation: AccessRequest.Operation, in room: RoomName, grant: RoomGrant.Source?)
@@ -168,11 +194,11 @@ struct SessionGate {
     }
 
     private func info(in room: ArraySlice<UInt8>) -> [UInt8] {
-        session.memberships.first { !$0.details.info.isEmpty && $0.name.bytes == room }?.details.info ?? []
+        session.row(of: RoomName(room)).map { session.memberships[$0].details.info } ?? []
     }
 
     private func publisher(in room: RoomName) -> Identity {
-        let isGranted = session.memberships.contains { $0.mayPublish && $0.name == room }
+        let isGranted = session.row(of: room).map { session.memberships[$0].mayPublish } ?? false
         return isGranted ? session.identity.asPublisher : session.identity
     }
 
@@ -193,7 +219,7 @@ struct SessionGate {
 
     /// A subscription token, the subscribe hook or the server API has admitted the client to the room.
     func hasGrant(for room: RoomName) -> Bool {
-        session.memberships.contains { $0.hasToken && $0.name == room && !$0.followsMembers }
+        session[room].map { $0.hasToken && !$0.followsMembers } ?? false
     }
 
     /// Applies the session's new credentials to its permit and its subscriptions.
@@ -234,6 +260,10 @@ struct SessionGate {
 
     func isWaiting(in room: RoomName) -> Bool { session.extras.gate.pending.isBlocked(room) }
     var isWaiting: Bool { session.extras.hasGateState && !session.extras.gate.pending.isEmpty }
+
+    /// The session's input has waited for the subscribe hook for so long that further subscribes would time out. An
+    /// SDK repeats those that are refused for now, and keeps the others.
+    var isOverdue: Bool { isWaiting && session.extras.gate.pending.fullSince.map { $0 + SessionGate.longestBacklog <= edge.now } == true }
 
     func awaitsAccess(to room: RoomName) -> Bool { isWaiting && session.extras.gate.pending.awaitsAccess(to: room) }
 
@@ -276,6 +306,7 @@ struct SessionGate {
             if let immediate { return done(immediate) }
             session.extras.gate.pending.block(room, isRead: isRead)
             session.asked()
+            if isRead, session.asksTooMuch { session.extras.gate.pending.noteFull(at: edge.now) }
         }
     }
 

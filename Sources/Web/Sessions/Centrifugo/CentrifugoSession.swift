@@ -5,6 +5,7 @@ import Hubs
 import JSON
 import Primitives
 import Rooms
+import WebSocket
 
 /// A session of the Centrifugo client protocol, JSON or Protobuf. It handles `connect` and server-side subscriptions,
 /// and passes the other commands to its `CommandHandler`s.
@@ -18,41 +19,8 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         /// Waiting for the authorizer to identify the client.
         case asking(deadline: Instant)
         /// The rooms of the connect command are being joined.
-        case connecting(Connecting)
+        case connecting(PendingConnect)
         case connected
-    }
-
-    private final class Connecting {
-        final class Room {
-            let name: RoomName
-            /// The client's position in the room, from the connect command.
-            let known: SubscribeRequest?
-            /// Nil until the broker has answered.
-            var result: ClientProtocol.SubscribeResult?
-            var isPending: Bool { if case .none = result { true } else { false } }
-
-            init(name: RoomName, known: SubscribeRequest?) {
-                self.name = name
-                self.known = known
-            }
-        }
-
-        let id: UInt32
-        /// The deadline for the reply. SDKs wait 5 s, including for the subscribes that follow the connect command.
-        let deadline: Instant
-        /// A room's index is part of its request's number.
-        var rooms: [Room] = []
-        /// The client has sent its token in the connect command, so its SDK can get another one.
-        var canRefresh = false
-        /// The backend's data for the connect reply.
-        var data: [UInt8] = []
-        /// Gaps after the positions in the command. They are sent after the reply, which must be the first message.
-        var gaps: [(gap: Gap, room: RoomName, epoch: UInt64)] = []
-
-        init(id: UInt32, deadline: Instant) {
-            self.id = id
-            self.deadline = deadline
-        }
     }
 
     /// Tags the request numbers of the connect command's rooms, which contain the room's index. The client's own
@@ -67,6 +35,8 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         var outdated: TokenRefusal?
         /// Data for the connect reply.
         var greeting: [UInt8] = []
+        /// Covers `request`.
+        var lease: LargeInputs.Lease?
 
         static var blank: Upgrade { Upgrade() }
         var isBlank: Bool { request == nil && outdated == nil && greeting.isEmpty }
@@ -92,13 +62,22 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         }
     }
 
-    private final class PausedFrame {
-        let decoder: ClientFrameDecoder
+    /// The unread commands of a frame.
+    private struct Frame {
+        var decoder: ClientFrameDecoder
+        /// Set if the frame is larger than one command may be.
+        var lease: LargeInputs.Lease?
+    }
 
-        init(_ decoder: ClientFrameDecoder) { self.decoder = decoder }
+    private final class PausedFrame {
+        let frame: Frame
+
+        init(_ frame: Frame) { self.frame = frame }
     }
 
     private static let connectsMax: UInt8 = 3
+    /// How many commands of a large frame are handled before the shard's other work gets its turn.
+    private static let commandsPerTick = 256
 
     private var connects: UInt8 = 0
     private let randomID: (high: UInt64, low: UInt64)
@@ -120,7 +99,8 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         let upgrade = Upgrade(
             request: client.claims == nil && edge.authorizer != nil ? link.request.head : nil,
             outdated: client.outdated,
-            greeting: client.claims?.data ?? []
+            greeting: client.claims?.data ?? [],
+            lease: link.request.lease
         )
         changeOccasional { ($0.state, $0.emulationKey, $0.upgrade) = (.new(deadline: deadline), emulationKey, upgrade) }
         edge.timers.arm(connection, at: min(deadline, connection.idleDeadline))
@@ -196,36 +176,47 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
 
     override func resumePausedWork() {
         occasional?.queries?.resume()
-        guard hasPausedInput, !isConnecting, mayRequest, let frame = changeOccasional({ $0.pausedFrame.take() }) else {
+        guard hasPausedInput, !isConnecting, mayRequest, let paused = changeOccasional({ $0.pausedFrame.take() }) else {
             return
         }
-        handle(frame.decoder)
+        handle(paused.frame)
     }
+
+    override var batchesCommands: Bool { true }
 
     override func receive(_ payload: [UInt8], isBinary: Bool) {
         guard isBinary == (format == .protobuf) else { return close(.inappropriateProtocol) }
-        handle(ClientFrameDecoder(payload[...], format: format, limits: edge.protocolLimits))
+        var frame = Frame(decoder: ClientFrameDecoder(payload[...], format: format, limits: edge.protocolLimits))
+        let excess = payload.count - edge.configuration.maxSize
+        guard excess <= 0 || edge.largeInputs.cover(excess, of: connection, by: &frame.lease) else {
+            return close(.largeInput)
+        }
+        handle(frame)
     }
 
     /// Handles the commands of a frame until too many wait for their replies, and keeps the rest. Commands after the
     /// connect command wait for its reply, because that has to be the first one.
-    private func handle(_ frame: ClientFrameDecoder) {
-        var decoder = frame
+    private func handle(_ frame: Frame) {
+        var frame = frame
+        var share = frame.lease == nil ? Int.max : CentrifugoSession.commandsPerTick
         while !hasEnded {
-            guard mayRequest, !isConnecting else {
-                if !decoder.isAtEnd { changeOccasional { $0.pausedFrame = PausedFrame(decoder) } }
-                return
+            guard mayRequest, !isConnecting, share > 0 else {
+                guard !frame.decoder.isAtEnd else { return }
+                if share == 0 { edge.deferred.resumeAtNextTick(self) }
+                return changeOccasional { $0.pausedFrame = PausedFrame(frame) }
             }
+            share -= 1
             do throws(ClientFrameError) {
-                guard let command = try decoder.next() else { return }
-                handle(command, before: decoder)
+                guard let command = try frame.decoder.next() else { return }
+                handle(command, before: frame)
             } catch {
-                return close(.badRequest)
+                guard case .tooLarge(let limit) = error else { return close(.badRequest) }
+                return close(Disconnect(.messageTooBig(length: UInt64(limit + 1), limit: limit)))
             }
         }
     }
 
-    private func handle(_ command: ClientCommand, before rest: ClientFrameDecoder) {
+    private func handle(_ command: ClientCommand, before rest: Frame) {
         if case .pong = command.method { return heartbeat.noteAlive() }
         let id = command.id
         if case .connect(let request) = command.method { return connect(id, request, before: rest) }
@@ -289,7 +280,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         }
     }
 
-    private func connect(_ id: UInt32, _ request: ConnectRequest, before rest: ClientFrameDecoder) {
+    private func connect(_ id: UInt32, _ request: ConnectRequest, before rest: Frame) {
         let deadline: Instant
         switch state {
         case .new(let end), .refused(let end): deadline = end
@@ -338,7 +329,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
     private func welcome(
         _ id: UInt32,
         _ request: ConnectRequest,
-        before rest: ClientFrameDecoder,
+        before rest: Frame,
         _ data: [UInt8]
     ) {
         occasional?.upgrade = .blank
@@ -348,18 +339,11 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
             return close(Disconnect(code: 3013, reason: "this user or its role has too many connections"))
         }
         arrive()
-        let connecting = Connecting(id: id, deadline: edge.now + .seconds(1))
-        connecting.canRefresh = !request.token.isEmpty
-        connecting.data = data
-        // The client only supplies positions. A room that is no longer among its server-side rooms is left out of the
-        // reply, and the SDK then forgets it.
-        let given = edge.policy.serverRooms(of: identity)
-        let asked = given.count > 2 || given.contains { rest.mayMention($0.bytes) } ? subscriptions(in: rest) : []
-        for name in given where !asked.contains(name) {
-            connecting.rooms.append(
-                .init(name: name, known: request.subscriptions.first { RoomName($0.channel) == name })
-            )
+        var given = edge.policy.serverRooms(of: identity)
+        if given.count > 2 || given.contains(where: { rest.decoder.mayMention($0.bytes) }) {
+            given.removeAll(where: subscriptions(in: rest.decoder).contains)
         }
+        let connecting = PendingConnect(id, request, joining: given, data: data, deadline: edge.now + .seconds(1))
         state = .connecting(connecting)
         guard !connecting.rooms.isEmpty else { return finishConnect() }
         hold()
@@ -383,7 +367,9 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
     private func subscriptions(in rest: ClientFrameDecoder) -> Set<RoomName> {
         var rest = rest
         var rooms: Set<RoomName> = []
-        while !rest.isAtEnd, let command = try? rest.next() {
+        // The bound is several times the number of rooms that the client may have.
+        for _ in 0..<edge.protocolLimits.positions {
+            guard !rest.isAtEnd, let command = try? rest.next() else { break }
             if case .subscribe(let request) = command.method { rooms.insert(RoomName(request.channel)) }
         }
         return rooms
@@ -394,7 +380,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         _ answer: Result<TokenClaims, ConnectRefusal>,
         _ id: UInt32,
         _ request: ConnectRequest,
-        before rest: ClientFrameDecoder,
+        before rest: Frame,
         _ deadline: Instant
     ) {
         guard !hasEnded, case .asking = state else { return }
@@ -438,7 +424,6 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         sendRequested(expecting: 240) { ReplyEncoder.appendConnect(id: connecting.id, result, as: format, to: &$0) }
         for room in connecting.rooms { dataWasSent(of: room.name) }
         for missed in connecting.gaps { send(missed.gap, missed.room.bytes, epoch: missed.epoch) }
-        // This closes the session if the gaps did not fit into the queue.
         release()
         guard !hasEnded else { return }
         for room in connecting.rooms { appear(in: room.name) }
@@ -454,11 +439,11 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
 
     /// The connect reply's entry for a room whose owner has not answered yet. It says that the client is subscribed,
     /// and that it continues from its position if it has named one.
-    private func promise(_ room: Connecting.Room) -> ClientProtocol.SubscribeResult {
+    private func promise(_ room: PendingConnect.Room) -> ClientProtocol.SubscribeResult {
         var result = ClientProtocol.SubscribeResult()
         result.data = encoded(identity.details[room.name]?.data ?? [])
         guard let known = room.known, known.recover, case .epoch(let epoch) = known.position.epoch,
-            let row = memberships.firstIndex(where: { $0.name == room.name })
+            let row = row(of: room.name)
         else { return result }
         memberships[row].isPromised = true
         result.recoverable = true
@@ -481,12 +466,12 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
             guard case .connecting(let connecting) = state else { return joinedLate(name, success) }
             guard let membership = enter(name, success) else { return }
             var (answer, rest) = subscribes.describe(success, to: membership)
-            subscribes.fill(&answer, from: &rest, room: success.room)
-            connecting.rooms[row].result = answer
+            let bytes = subscribes.fill(&answer, from: &rest, room: success.room, after: connecting.recoveredBytes)
+            connecting.answer(row, with: answer, recovering: bytes)
             // These are held back until the reply has been sent.
             deliver(rest, room: success.room)
             if let gap = success.gap { connecting.gaps.append((gap, name, success.epoch)) }
-            if connecting.rooms.allSatisfy({ !$0.isPending }) { finishConnect() }
+            if connecting.isComplete { finishConnect() }
         case .failure(.namespaceFull): close(Disconnect(code: 3013, reason: "a namespace has too many connections"))
         case .failure:
             // If a room is missing, its messages would be lost unnoticed. So the connection fails, and the client
@@ -507,7 +492,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         // told about the gap.
         if membership.isPromised, !success.recovered { return close(.insufficientState) }
         if success.isStored, !membership.isPromised {
-            send {
+            sendRequested {
                 PushEncoder.appendSubscribe(
                     channel: name.bytes,
                     recoverable: true,
@@ -537,9 +522,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
     /// Registers the client's presence. Call it after confirming the subscription, because joins and leaves must not
     /// arrive before that.
     func appear(in name: RoomName) {
-        guard edge.namespaces.haveMembers, let membership = memberships.first(where: { $0.name == name }),
-            membership.room >= 0
-        else { return }
+        guard edge.namespaces.haveMembers, let membership = self[name], membership.room >= 0 else { return }
         edge.presence.enter(self, membership, canWatch: true)
     }
 
@@ -582,7 +565,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
             // The client has to reconnect with its positions.
             return close(.insufficientState)
         }
-        send { PushEncoder.appendUnsubscribe(channel: membership.name.bytes, .insufficientState, as: format, to: &$0) }
+        sendRequested { PushEncoder.appendUnsubscribe(channel: membership.name.bytes, .insufficientState, as: format, to: &$0) }
     }
 
     // MARK: Backend calls
@@ -634,20 +617,20 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
 
     func dismiss(from room: RoomName) -> Bool {
         occasional?.maps?.forgetGrant(for: room)
-        guard memberships.contains(where: { $0.name == room }), completeConnect() else { return false }
+        guard row(of: room) != nil, completeConnect() else { return false }
         expel(from: room, .server)
         return true
     }
 
     func expel(from room: RoomName, _ reason: UnsubscribeCode) {
         leave(room)
-        send { PushEncoder.appendUnsubscribe(channel: room.bytes, reason, as: format, to: &$0) }
+        sendRequested { PushEncoder.appendUnsubscribe(channel: room.bytes, reason, as: format, to: &$0) }
     }
 
     // MARK: Losses
 
     func send(_ gap: Gap, _ channel: ArraySlice<UInt8>, epoch: UInt64) {
-        send(reply: form.frame(MessageLoss(gap, in: channel, epoch: epoch)))
+        send(requested: form.frame(MessageLoss(gap, in: channel, epoch: epoch)))
     }
 
     // MARK: Broker replies

@@ -43,7 +43,7 @@ final class ConsumerCommands: CommandHandler {
 
     /// The message at the position has failed, and all before it are processed.
     func refuse(_ room: RoomName, _ position: StreamPosition, because reason: ArraySlice<UInt8>) throws(ClientError) {
-        guard let membership = session.memberships.first(where: { $0.name == room }), membership.ackWindow != nil else {
+        guard let membership = session[room], membership.ackWindow != nil else {
             throw RequestError.notSubscribed.clientError
         }
         guard let known = redeliveries[membership.room] else {
@@ -261,7 +261,7 @@ final class ConsumerCommands: CommandHandler {
         let count = try edge.broker.acknowledge(session.id, room: room, position: position)
         edge.noteBrokerCall()
         if settlement == .acknowledged { edge.metrics.acknowledged += count }
-        guard let membership = session.memberships.first(where: { $0.name == room }) else { return }
+        guard let membership = session[room] else { return }
         edge.dispatcher.count(in: membership.room) {
             if settlement == .givenUp { $0.givenUp += count }
             if settlement == .acknowledged { $0.acknowledged += count }

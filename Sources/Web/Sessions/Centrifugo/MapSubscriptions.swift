@@ -94,9 +94,9 @@ final class MapSubscriptions: CommandHandler {
 
     private func followRoster(_ id: UInt32, _ request: SubscribeRequest, of room: RoomName, _ grant: RoomGrant?) {
         let (channel, kind) = (RoomName(request.channel), request.map.kind)
-        guard !session.memberships.contains(where: { $0.name == channel }) else { return reply(id, .alreadySubscribed) }
+        guard session.row(of: channel) == nil else { return reply(id, .alreadySubscribed) }
         let pass: RoomPass
-        do { pass = try session.gate.admit(.presence, in: room, grant: grant?.source, addsRoom: true) } catch {
+        do { pass = try session.gate.admit(.presence, in: room, grant: grant?.source, adding: .chosen) } catch {
             return reply(id, error.error)
         }
         guard request.map.phase == .state else { return catchUp(id, request, grant) }
@@ -146,7 +146,7 @@ final class MapSubscriptions: CommandHandler {
             membership.map = map.kind
             session.admit(&membership, by: grant)
             forgetGrant(for: map.channel)
-            session.memberships.append(membership)
+            session.add(membership)
             map.followers.insert(session.id)
             result.timeToLive = session.expiry.timeToLive(of: membership)
             result.expires = result.timeToLive > 0

@@ -121,7 +121,7 @@ struct PublishCommands: CommandHandler {
     }
 
     private func joinedRow(_ room: RoomName) -> Int? {
-        session.memberships.firstIndex { $0.name == room && $0.room >= 0 }
+        session.row(of: room).flatMap { session.memberships[$0].room >= 0 ? $0 : nil }
     }
 
     private func rowKey(of request: PublishRequest, _ rules: TableRules) throws(ClientError) -> [UInt8] {

@@ -29,6 +29,7 @@ struct SubscribeCommands: CommandHandler {
             do { try session.gate.screenSubscription(to: room) } catch { return reply(id, error.error) }
             return subscribe(id, request, grant: nil)
         }
+        guard !session.gate.isOverdue else { return reply(id, .slowSubscribeHook) }
         session.gate.subscribe(to: room, data: request.data) { [request] decision in
             switch decision {
             case .success(let grant): subscribe(id, request, grant: grant)
@@ -79,7 +80,7 @@ struct SubscribeCommands: CommandHandler {
         var stay = ClientSession.Membership.Stay.none
         if let row = session.row(of: name) {
             guard session.memberships[row].isServerSide else { return reply(id, .alreadySubscribed) }
-            stay = session.takeOver(row)
+            do { stay = try session.takeOver(row) } catch { return reply(id, error.error) }
             options.takesOver = true
         }
         let tags = try? request.filter?.get()
@@ -213,14 +214,20 @@ struct SubscribeCommands: CommandHandler {
     /// Moves missed publications into the result, but only if they continue the client's position without a gap.
     /// Otherwise SDKs skip those of a server-side room, and still keep the new offset. Publications that would fill the
     /// queue stay out too, since a reply is never dropped. The rest follows as normal publications.
+    ///
+    /// - Parameter used: what other rooms have put into the same reply.
+    /// - Returns: what this room has put into it.
+    @discardableResult
     func fill(
         _ result: inout ClientProtocol.SubscribeResult,
         from rest: inout ArraySlice<Publication>,
-        room: HubRoomID
-    ) {
-        guard result.recovered, !rest.isEmpty else { return }
+        room: HubRoomID,
+        after used: Int = 0
+    ) -> Int {
+        guard result.recovered, !rest.isEmpty else { return 0 }
         let (queue, encoding) = (edge.queueBytes, encoding)
-        var budget = min(queue / 4, queue / 2 - session.waitingBytes)
+        let allowed = min(queue / 4, queue / 2 - session.waitingBytes - used)
+        var budget = allowed
         result.publications.reserveCapacity(min(rest.count, max(0, budget) / 128))
         while let next = rest.first, next.body.count + 128 <= budget {
             rest.removeFirst()
@@ -231,5 +238,14 @@ struct SubscribeCommands: CommandHandler {
             outgoing.attempt = session.attempt(at: next.offset, in: room)
             result.publications.append(encoding.tagged(outgoing, withAttempt: session.tagsAttempts))
         }
+        return allowed - budget
     }
+}
+
+extension ClientError {
+    fileprivate static let slowSubscribeHook = ClientError(
+        code: 111,
+        message: "busy: earlier subscriptions of this connection are waiting for the subscribe hook, try again",
+        isTemporary: true
+    )
 }

@@ -46,7 +46,7 @@ struct TokenCommands: CommandHandler {
     /// Leaves the rooms that only the previous token named, and joins those that it did not name. A backend may have
     /// removed the client from the others.
     private func followRooms(ofTokenAfter former: Set<RoomName>) {
-        let given = edge.policy.serverRooms(of: identity)
+        let given = Set(edge.policy.serverRooms(of: identity))
         for membership in session.memberships where membership.isServerSide && !membership.hasToken {
             if former.contains(membership.name), !given.contains(membership.name) {
                 session.expel(from: membership.name, .server)
@@ -61,7 +61,7 @@ struct TokenCommands: CommandHandler {
 
     /// Refreshes a subscription token.
     func refresh(_ id: UInt32, _ room: RoomName, _ token: ArraySlice<UInt8>) {
-        guard let row = session.memberships.firstIndex(where: { $0.name == room }) else {
+        guard let row = session.row(of: room) else {
             return reply(id, RequestError.notSubscribed.clientError)
         }
         do throws(TokenRefusal) {

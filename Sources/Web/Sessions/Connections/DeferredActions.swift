@@ -5,12 +5,22 @@ import Primitives
 /// that is still working on the session's queue or input.
 final class DeferredActions {
     private var resumable: [ClientSession] = []
+    private var yielding: [ClientSession] = []
     private var closing: [(session: ClientSession, disconnect: Disconnect)] = []
 
     func close(_ session: ClientSession, with disconnect: Disconnect) { closing.append((session, disconnect)) }
 
     /// Resumes the session's paused input after the current directive.
     func resume(_ session: ClientSession) { resumable.append(session) }
+
+    /// The same at the next tick, so that others are served in between.
+    func resumeAtNextTick(_ session: ClientSession) { yielding.append(session) }
+
+    func tick() {
+        guard !yielding.isEmpty else { return }
+        resumable += yielding
+        yielding = []
+    }
 
     func shuffleResumes(using random: inout Xoshiro256) {
         for index in resumable.indices { resumable.swapAt(index, Int(random.below(UInt64(index + 1)))) }

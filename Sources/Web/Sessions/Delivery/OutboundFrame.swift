@@ -22,7 +22,7 @@ struct OutboundFrame: SharedFrame {
     var rank: UInt8
     /// The frame can be read from the log again. If the queue is full, its room is paused and nothing is lost.
     var isStored: Bool
-    /// See `ClientSession.sendRequested`.
+    /// See `ClientSession.send(requested:)`.
     var isRequested = false
     /// Set for a publication in a namespace with deltas.
     var deltaFrames: DeltaFrames?

@@ -49,46 +49,46 @@ enum EmulationEndpoint {
 
     private static func readFirstCommands(of request: HTTPRequest, then done: @escaping ([UInt8]) -> Void) {
         guard request.head.method == .get else {
-            return request.readBody(limit: request.edge.configuration.maxSize, then: done)
+            let limits = request.edge.context.limits
+            return request.readBody(limit: limits.frameBytes, unleased: limits.maxSize, then: done)
         }
+        let commands: [UInt8]
         do throws(HTTPError) {
-            let (commands, limit) = (
-                try request.head.queryValue("cf_connect") ?? [], request.edge.configuration.maxSize
-            )
-            guard commands.count <= limit else {
-                return request.refuse(.contentTooLarge, "cf_connect has more than \(limit) bytes")
-            }
-            guard onlySubscribes(commands, request.edge.protocolLimits) else {
-                return request.refuse(.badRequest, "cf_connect may only hold valid connect and subscribe commands")
-            }
-            done(commands)
+            commands = try request.head.queryValue("cf_connect") ?? []
         } catch {
-            request.refuse(error.status, error.reason)
+            return request.refuse(error.status, error.reason)
         }
+        do throws(ClientFrameError) {
+            if try onlySubscribes(commands, request.edge.protocolLimits) { return done(commands) }
+        } catch {
+            if case .tooLarge(let limit) = error {
+                return request.refuse(.contentTooLarge, "a command in cf_connect has more than \(limit) bytes")
+            }
+        }
+        request.refuse(.badRequest, "cf_connect may only hold valid connect and subscribe commands")
     }
 
     /// Any page can make a browser send a GET with its visitor's cookies and without an origin, as for an image.
-    private static func onlySubscribes(_ commands: [UInt8], _ limits: ClientProtocolLimits) -> Bool {
+    private static func onlySubscribes(_ commands: [UInt8], _ limits: ClientProtocolLimits) throws(ClientFrameError)
+        -> Bool
+    {
         var decoder = ClientFrameDecoder(commands[...], format: .json, limits: limits)
-        do throws(ClientFrameError) {
-            while let command = try decoder.next() {
-                switch command.method {
-                case .connect, .subscribe: continue
-                default: return false
-                }
+        while !decoder.isAtEnd, let command = try decoder.next() {
+            switch command.method {
+            case .connect, .subscribe: continue
+            default: return false
             }
-            return true
-        } catch {
-            return commands.isEmpty
         }
+        return true
     }
 
     // MARK: Later commands
 
     private static func take(_ request: HTTPRequest) {
-        // In a JSON string, commands have up to twice their size.
-        let size = min(request.edge.configuration.maxSize, EmulatedMessage.sizeLimit)
-        request.readBody(limit: 2 * size + 4096) { body in
+        let limits = request.edge.context.limits
+        // In a JSON string, a command has up to twice its size.
+        let usual = 2 * min(limits.maxSize, EmulatedMessage.sizeLimit) + 4096
+        request.readBody(limit: limits.frameBytes, unleased: usual) { body in
             do throws(BodyRefusal) {
                 pass(try EmulationRequest(body[...], format: format(of: request)), of: request)
             } catch {
@@ -98,18 +98,34 @@ enum EmulationEndpoint {
     }
 
     private static func pass(_ commands: EmulationRequest, of request: HTTPRequest) {
-        guard commands.data.count <= EmulatedMessage.sizeLimit else {
-            return request.refuse(.contentTooLarge, "data has more than \(EmulatedMessage.sizeLimit) bytes")
+        let size = EmulatedMessage.sizeLimit
+        guard let parts = ClientFrameDecoder(commands.data, format: format(of: request)).split(atMost: size) else {
+            return request.refuse(.contentTooLarge, "a command in data has more than \(size) bytes")
         }
         guard let key = EmulationKey(commands.session) else { return answer(request, .unknownSession) }
-        let (edge, message) = (request.edge, EmulatedMessage(key: key, data: Array(commands.data)))
+        pass(parts[...], to: key, at: String(decoding: commands.node, as: UTF8.self), of: request)
+    }
+
+    /// Passes the parts one after the other, so that they keep their order.
+    private static func pass(
+        _ parts: ArraySlice<ArraySlice<UInt8>>,
+        to key: EmulationKey,
+        at node: String,
+        of request: HTTPRequest
+    ) {
+        guard let first = parts.first else { return answer(request, .delivered) }
+        func proceed(after outcome: EmulatedMessage.Outcome) {
+            guard case .delivered = outcome, request.isOpen else { return answer(request, outcome) }
+            pass(parts.dropFirst(), to: key, at: node, of: request)
+        }
+        let (edge, message) = (request.edge, EmulatedMessage(key: key, data: Array(first)))
         let isHere = key.node == edge.configuration.node && key.shard == edge.configuration.shard
         guard !isHere, let forwarder = edge.emulationForwarder else {
-            return answer(request, message.deliver(at: edge) ? .delivered : .unknownSession)
+            return proceed(after: message.deliver(at: edge) ? .delivered : .unknownSession)
         }
-        forwarder.forward(message, to: String(decoding: commands.node, as: UTF8.self)) { outcome in
+        forwarder.forward(message, to: node) { outcome in
             edge.readClocks()
-            answer(request, outcome)
+            proceed(after: outcome)
             edge.finishInput()
         }
     }

@@ -129,19 +129,28 @@ struct EventEndpoint {
     private func authorize(_ caller: HookCaller, _ done: @escaping ([RoomName: RoomGrant]) -> Void) {
         guard !named.isEmpty else { return done([:]) }
         var grants: [RoomName: RoomGrant] = [:]
-        var pending = named.count
-        for room in named where request.isOpen {
-            let subscription = AccessRequest(caller.identity, .subscribe(request.connection), in: room)
-            edge.gate.consult(about: subscription, for: caller) { result in
-                switch result {
-                case .failure(let refusal):
-                    request.refuse(refusal.status, "\(room): \(refusal.error.message)", headers: refusal.headers)
-                case .success(let grant):
-                    grants[room] = grant
-                    pending -= 1
-                    if pending == 0, request.isOpen { done(grants) }
+        var (unasked, pending, isAsking) = (named[...], 0, false)
+        // A call's timeout includes its wait for a connection to the backend, so only `max_queue` rooms wait at a time.
+        func askMore() {
+            guard !isAsking else { return }
+            isAsking = true
+            while request.isOpen, pending < edge.configuration.maxQueue, let room = unasked.popFirst() {
+                pending += 1
+                let subscription = AccessRequest(caller.identity, .subscribe(request.connection), in: room)
+                edge.gate.consult(about: subscription, for: caller) { result in
+                    switch result {
+                    case .failure(let refusal):
+                        request.refuse(refusal.status, "\(room): \(refusal.error.message)", headers: refusal.headers)
+                    case .success(let grant):
+                        grants[room] = grant
+                        pending -= 1
+                        askMore()
+                    }
                 }
             }
+            isAsking = false
+            if pending == 0, request.isOpen { done(grants) }
         }
+        askMore()
     }
 }

@@ -46,16 +46,15 @@ struct EventPositions: Equatable {
         let tags = rooms.map { UInt64(CRC32C.checksum(Array($0.bytes))) }
         let start = id.elementsEqual("0".utf8) ? Position(epoch: 0, offset: 0) : nil
         entries = tags.map { Entry(tag: isSingle ? nil : $0, position: start) }
-        guard start == nil else { return }
+        guard start == nil, !id.isEmpty else { return }
+        // Rooms with the same tag are told apart by their order.
+        var unset = Dictionary(grouping: tags.indices.reversed()) { tags[$0] }
         for item in id.split(separator: UInt8(ascii: ",")) {
             let parts = item.split(separator: UInt8(ascii: ":"), maxSplits: 1, omittingEmptySubsequences: false)
             guard let position = EventPositions.position(parts[parts.count - 1]),
                 let tag = parts.count == 2 ? EpochText.parse(parts[0]) : isSingle ? tags[0] : nil
             else { return nil }
-            // Rooms with the same tag are told apart by their order.
-            if let index = tags.indices.first(where: { tags[$0] == tag && entries[$0].position == nil }) {
-                entries[index].position = position
-            }
+            if let index = unset[tag]?.popLast() { entries[index].position = position }
         }
     }
 

@@ -89,7 +89,7 @@ class EventSession: ClientSession, SessionProtocol {
             announceGap(before: success, in: name)
             // The room has stopped being stored while the client was away.
             if membership.recovers, !success.isStored { announceUnrecoverable(name) }
-            send {
+            sendRequested {
                 EventEncoder.appendJoined(
                     room: name.bytes,
                     client: connectionID,
@@ -142,7 +142,7 @@ class EventSession: ClientSession, SessionProtocol {
     }
 
     func dismiss(from room: RoomName) -> Bool {
-        guard let membership = memberships.first(where: { $0.name == room }) else { return false }
+        guard let membership = self[room] else { return false }
         leave(room)
         if membership.room >= 0 { settle(membership.room) }
         send { EventEncoder.appendLeft(room: room.bytes, to: &$0) }
@@ -151,7 +151,7 @@ class EventSession: ClientSession, SessionProtocol {
 
     /// The client can only subscribe again by reconnecting.
     func expel(from room: RoomName, _ reason: UnsubscribeCode) {
-        let isOwn = memberships.contains { $0.name == room && !$0.isServerSide }
+        let isOwn = self[room]?.isServerSide == false
         if isOwn, reason.resubscribes { close(.expired) } else { _ = dismiss(from: room) }
     }
 

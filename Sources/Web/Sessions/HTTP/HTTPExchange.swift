@@ -19,7 +19,10 @@ final class HTTPExchange: APICaller {
     private unowned let connection: ClientConnection
     private let edge: ClientEdge
     private var phase = Phase.head(isFirst: true, isResting: false)
-    private var parser: HTTPRequestParser
+    private var parser: RequestHeadReader
+    /// Covers the large head or body that is being read, or the body that is being answered.
+    private var lease: LargeInputs.Lease?
+    private var unleasedBody = Int.max
     /// When the current request, or the pause between two requests, must be over.
     private var deadline: Instant
     /// The session at the broker for this connection's calls.
@@ -41,7 +44,7 @@ final class HTTPExchange: APICaller {
         self.connection = connection
         edge = connection.edge
         calls = ServerCalls(edge)
-        parser = HTTPRequestParser(byteLimit: edge.configuration.httpHead)
+        parser = RequestHeadReader(edge)
         deadline = edge.now + edge.configuration.handshakeTimeout
         edge.timers.arm(connection, at: deadline)
     }
@@ -66,6 +69,7 @@ final class HTTPExchange: APICaller {
     /// Releases the request and its handler, which refer back to this exchange.
     private func forgetRequest() {
         request = nil
+        lease = nil
         onOutcome = nil
         phase = .answering
         hasWaitingInput = false
@@ -133,8 +137,11 @@ final class HTTPExchange: APICaller {
         }
         phase = .head(isFirst: false, isResting: false)
         do throws(HTTPError) {
-            guard let head = try parser.parse(raw) else { return nil }
+            let head = try parser.read(raw)
+            guard hold((head?.byteCount ?? raw.count) - edge.configuration.httpHead) else { return raw.count }
+            guard let head else { return nil }
             let request = HTTPRequest(head, on: connection, self)
+            request.lease = lease.take()
             self.request = request
             isBodyUnread = head.hasBody
             phase = .answering
@@ -149,7 +156,21 @@ final class HTTPExchange: APICaller {
         }
     }
 
-    func readBody(of head: HTTPRequestHead, limit: Int, then done: @escaping ([UInt8]) -> Void) {
+    /// Charges the input beyond the usual limits. Returns false after refusing the request.
+    private func hold(_ excess: Int) -> Bool {
+        guard excess > 0, !edge.largeInputs.cover(excess, of: connection, by: &lease) else { return true }
+        refuseLargeInput()
+        return false
+    }
+
+    func refuseLargeInput() {
+        // The response of a held request may have begun.
+        guard holder == nil else { return connection.end(waitsForPeer: false) }
+        refuse(.serviceUnavailable, LargeInputs.refusal, headers: [("Retry-After", "1")], as: .limit)
+    }
+
+    func readBody(of head: HTTPRequestHead, limit: Int, unleased: Int, then done: @escaping ([UInt8]) -> Void) {
+        unleasedBody = unleased
         if head.expectsContinue { send(Array("HTTP/1.1 100 Continue\r\n\r\n".utf8)) }
         phase = .body(HTTPBodyReader(head, limit: limit), then: done)
         // The handler may have waited for a backend, with the timer off and reading paused.
@@ -166,10 +187,14 @@ final class HTTPExchange: APICaller {
         var consumed = 0
         do throws(HTTPError) {
             guard let body = try reader.read(raw, consumed: &consumed) else {
-                connection.stream.bytesNeeded = reader.bytesNeeded
+                let (available, needed) = (raw.count - consumed, reader.bytesNeeded)
+                guard hold(reader.bufferedBytes + available - unleasedBody) else { return raw.count }
+                connection.stream.bytesNeeded =
+                    needed > unleasedBody ? LargeInputs.nextStep(after: available, of: needed) : needed
                 phase = .body(reader, then: done)
                 return consumed > 0 ? consumed : nil
             }
+            guard hold(body.count - unleasedBody) else { return raw.count }
             isBodyUnread = false
             done(body)
             return consumed
@@ -257,7 +282,7 @@ final class HTTPExchange: APICaller {
         guard keepAlive else { return connection.endAfterResponse() }
         // The pause between two requests may be longer than a request.
         phase = .head(isFirst: false, isResting: true)
-        parser = HTTPRequestParser(byteLimit: edge.configuration.httpHead)
+        parser = RequestHeadReader(edge)
         connection.rest()
         deadline = connection.idleDeadline
         edge.timers.arm(connection, at: deadline)

@@ -25,6 +25,8 @@ final class HTTPRequest {
     var awaitsHook = false
     /// The rooms that a stream waits to be admitted to. A backend's `unsubscribe` takes them away.
     var wantedRooms: [RoomName] = []
+    /// Whoever keeps a large head beyond the request keeps this too.
+    var lease: LargeInputs.Lease?
     private let exchange: HTTPExchange
 
     init(_ head: HTTPRequestHead, on connection: ClientConnection, _ exchange: HTTPExchange) {
@@ -100,7 +102,9 @@ final class HTTPRequest {
     // MARK: Work
 
     /// Reads the body, or refuses the request if it is too large, compressed or malformed.
-    func readBody(limit: Int, then done: @escaping ([UInt8]) -> Void) {
+    ///
+    /// - Parameter unleased: what a body has beyond this size is charged to the edge's `LargeInputs`.
+    func readBody(limit: Int, unleased: Int = .max, then done: @escaping ([UInt8]) -> Void) {
         guard isOpen else { return }
         guard head.contentLength ?? 0 <= limit else {
             return refuse(.contentTooLarge, HTTPError.bodyTooLarge(limit: limit).reason)
@@ -110,7 +114,7 @@ final class HTTPRequest {
             return refuse(.unsupportedMediaType, reason, headers: [("Accept-Encoding", "identity")])
         }
         guard head.hasBody else { return done([]) }
-        exchange.readBody(of: head, limit: limit, then: done)
+        exchange.readBody(of: head, limit: limit, unleased: unleased, then: done)
     }
 
     /// Carries out a call of the server API. One call runs at a time.

@@ -1,4 +1,5 @@
 import DequeModule
+import Primitives
 import Rooms
 
 /// The rooms in which a session waits for a hook, and the session's later commands in each of them. Commands in other
@@ -14,6 +15,8 @@ struct PendingRooms {
     }
 
     private var lanes: [RoomName: Lane] = [:]
+    /// When the session's input first had to wait for these rooms.
+    private(set) var fullSince: Instant?
 
     var isEmpty: Bool { lanes.isEmpty }
 
@@ -26,6 +29,8 @@ struct PendingRooms {
         lanes[room]?.isRead = isRead
         lanes[room]?.isWithdrawn = false
     }
+
+    mutating func noteFull(at now: Instant) { fullSince = fullSince ?? now }
 
     mutating func withdraw(from room: RoomName) { lanes[room]?.isWithdrawn = true }
     func isWithdrawn(from room: RoomName) -> Bool { lanes[room]?.isWithdrawn == true }
@@ -43,7 +48,7 @@ struct PendingRooms {
         guard !isBlocked(room) else { return nil }
         if let command = lanes[room]?.commands.popFirst() { return command }
         lanes[room] = nil
-        if lanes.isEmpty { lanes = [:] }
+        if lanes.isEmpty { self = PendingRooms() }
         return nil
     }
 }

@@ -177,17 +177,18 @@ final class PlainSession: ClientSession, SessionProtocol {
         isServerSide: Bool,
         _ decision: Result<RoomGrant?, RoomRefusal>
     ) {
-        let failure: ClientError?
+        var failure: ClientError?
         var takesOver = false
         var stay = Membership.Stay.none
         if case .failure(let refusal) = decision {
             failure = refusal.error
-        } else if let row = memberships.firstIndex(where: { $0.name == name }) {
+        } else if let row = row(of: name) {
             takesOver = memberships[row].isServerSide && !isServerSide
-            if takesOver { stay = takeOver(row) }
-            failure = takesOver ? nil : .alreadySubscribed
-        } else {
-            failure = nil
+            do throws(RoomRefusal) {
+                if takesOver { stay = try takeOver(row) } else { failure = .alreadySubscribed }
+            } catch {
+                failure = error.error
+            }
         }
         if let failure {
             // Two of the initial rooms may be the same.
@@ -209,7 +210,7 @@ final class PlainSession: ClientSession, SessionProtocol {
         switch result {
         case .success(let success):
             if let membership = enter(name, success) { edge.presence.enter(self, membership) }
-            if number != Number.given { send { PlainEncoder.appendJoined(room: name.bytes, to: &$0) } }
+            if number != Number.given { sendRequested { PlainEncoder.appendJoined(room: name.bytes, to: &$0) } }
             if !id.isEmpty { send { PlainEncoder.appendAcknowledge(id: id, to: &$0) } }
             announceGap(before: success, in: name)
             deliver(success.publications[...], room: success.room)
@@ -249,7 +250,7 @@ final class PlainSession: ClientSession, SessionProtocol {
     func expel(from room: RoomName, _ reason: UnsubscribeCode) { _ = dismiss(from: room) }
 
     func dismiss(from room: RoomName) -> Bool {
-        guard memberships.contains(where: { $0.name == room }) else { return false }
+        guard row(of: room) != nil else { return false }
         leave(room)
         send { PlainEncoder.appendLeft(room: room.bytes, to: &$0) }
         return true

@@ -28,9 +28,7 @@ final class PusherPresence {
         func sendList(to session: PusherSession) {
             let bytes = list ?? session.form.frame { $0 += PusherMessage.subscribed(to: name, members: roster.users) }
             list = bytes
-            var frame = OutboundFrame(reply: bytes)
-            frame.isRequested = true
-            session.enqueue(frame)
+            session.send(requested: bytes)
         }
     }
 

@@ -425,14 +425,13 @@ final class PusherSession: ClientSession, SessionProtocol {
             subscriptions[room]?.stage = .listing
             return edge.pusherPresence.enter(self, subscription.channel, room, as: member)
         }
-        send(message: PusherMessage.subscribed(to: subscription.channel))
+        sendRequested { $0 += PusherMessage.subscribed(to: subscription.channel) }
         wasConfirmed(in: room)
     }
 
     /// The client has been sent `subscription_succeeded`.
     func wasConfirmed(in room: RoomName) {
-        guard let subscription = subscriptions[room], let membership = memberships.first(where: { $0.name == room })
-        else { return }
+        guard let subscription = subscriptions[room], let membership = self[room] else { return }
         let channel = subscription.channel
         subscriptions[room] = Subscription(channel: channel, member: subscription.member, stage: .confirmed)
         if subscription.member == nil { register(membership, in: channel) }
@@ -441,7 +440,7 @@ final class PusherSession: ClientSession, SessionProtocol {
             // It is the channel's state, so the connection that it excluded gets it too.
             edge.dispatcher.deliver(cached, room: membership.room, to: self)
         } else if channel.isCached {
-            send(message: PusherMessage.cacheMiss(in: channel))
+            sendRequested { $0 += PusherMessage.cacheMiss(in: channel) }
             webhook?.write(PusherWebhookEvent(.cacheMiss, in: channel))
         }
         if subscription.deadline < .distantFuture { resumeRooms() }

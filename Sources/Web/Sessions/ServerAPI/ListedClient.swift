@@ -44,7 +44,7 @@ extension ClientSession: ListedClient {
     func belongs(to user: ArraySlice<UInt8>) -> Bool {
         identity.user[...] == user || aliases.contains { $0[...] == user }
     }
-    func isIn(_ room: RoomName) -> Bool { memberships.contains { $0.name == room } }
+    func isIn(_ room: RoomName) -> Bool { row(of: room) != nil }
     func awaitsAccess(to room: RoomName) -> Bool { gate.awaitsAccess(to: room) }
 
     func describe(in record: inout ConnectionRecord) {

@@ -105,7 +105,7 @@ struct SessionCallHandler {
 
     /// Returns the sessions whose subscription to the room is still pending.
     func stillJoining(_ ids: [SessionID], _ room: RoomName) -> [SessionID] {
-        ids.filter { sessions[$0]?.memberships.contains { $0.name == room && $0.pending != nil } ?? false }
+        ids.filter { sessions[$0]?[room]?.pending != nil }
     }
 
     var connectionsByRoom: [RoomName: Int] { connectionsByRoom(sessions.all { _ in true }, streams.readers) }
@@ -151,11 +151,11 @@ extension ClientSession {
     /// Joins the room of a backend's subscription. Returns whether the session is a member afterwards.
     func join(by subscription: ServerSubscription, for number: UInt64) -> Bool {
         let given = membership(by: subscription, for: number)
-        guard !memberships.contains(where: { $0.name == given.name }) else { return true }
+        guard row(of: given.name) == nil else { return true }
         var options = SubscribeOptions(subscription.request)
         options.timeout = .endless
         join(given, options)
-        return memberships.contains { $0.name == given.name }
+        return row(of: given.name) != nil
     }
 
     /// The membership for a backend's subscription. The request counts as a subscription token.

@@ -2,7 +2,6 @@ import ClientProtocol
 import DequeModule
 import HTTP
 import Primitives
-import WebSocket
 
 /// An endless HTTP response that carries the server's messages. Those of the client, if its protocol has any, arrive in
 /// separate requests.
@@ -12,7 +11,8 @@ final class HTTPStreamTransport: SessionTransport {
     private static let messageOverhead = 64
 
     /// Messages that wait until the session takes input again. A WebSocket would leave them in the kernel.
-    private var inbox: Deque<[UInt8]> = []
+    private var inbox: Deque<(message: [UInt8], lease: LargeInputs.Lease?)> = []
+    /// The size of those without a lease.
     private var inboxBytes = 0
 
     /// Starts the response. Its head is only sent together with the session's first output. Returns nil after refusing
@@ -43,20 +43,23 @@ final class HTTPStreamTransport: SessionTransport {
     /// cannot be taken closes the session.
     func post(_ message: [UInt8], to session: ClientSession) {
         let limit = session.edge.configuration.maxSize
-        guard message.count <= limit else {
-            let error = WebSocketError.messageTooBig(length: UInt64(message.count), limit: limit)
-            return session.close(Disconnect(code: error.closeCode.rawValue, reason: error.reason))
+        var lease: LargeInputs.Lease?
+        if message.count > limit {
+            guard session.edge.largeInputs.cover(message.count, of: session.connection, by: &lease) else {
+                return session.close(.largeInput)
+            }
+        } else {
+            guard inboxBytes <= max(limit, 1 << 20) else { return session.close(.tooManyRequests) }
+            inboxBytes += message.count + HTTPStreamTransport.messageOverhead
         }
-        guard inboxBytes <= max(limit, 1 << 20) else { return session.close(.tooManyRequests) }
-        inbox.append(message)
-        inboxBytes += message.count + HTTPStreamTransport.messageOverhead
+        inbox.append((message, lease))
         session.connection.rest()
         session.connection.resumeInput()
     }
 
     func resume(_ session: ClientSession) {
-        while !session.hasEnded, !session.mustPauseReading, let message = inbox.popFirst() {
-            inboxBytes -= message.count + HTTPStreamTransport.messageOverhead
+        while !session.hasEnded, !session.mustPauseReading, let (message, lease) = inbox.popFirst() {
+            if lease == nil { inboxBytes -= message.count + HTTPStreamTransport.messageOverhead }
             session.take(message, isBinary: session.format == .protobuf)
         }
         if inbox.isEmpty { inbox = [] }

@@ -3,43 +3,63 @@ import Primitives
 import WebSocket
 
 /// Reads the frames of all WebSockets of a shard. It answers control frames itself, and passes messages to the session.
-/// A connection only keeps a parser while a fragmented message is incomplete.
+/// A connection only keeps a parser while a fragmented or large message is incomplete.
 final class WebSocketTransport: SessionTransport {
+    struct Unfinished {
+        fileprivate var parser: FrameParser
+        fileprivate var lease: LargeInputs.Lease?
+    }
+
     static let ping: [UInt8] = {
         var frame: [UInt8] = []
         FrameWriter.append(.ping, [], to: &frame)
         return frame
     }()
 
-    private let maxMessageSize: Int
-
-    init(maxMessageSize: Int) { self.maxMessageSize = maxMessageSize }
-
     func take(_ raw: UnsafeMutableRawBufferPointer, for session: ClientSession) -> Int {
         guard !raw.isEmpty else { return 0 }
-        var parser = session.connection.takeFragments() ?? FrameParser(role: .server, maxMessageSize: maxMessageSize)
-        parser.allowsDeflate = session.form.compression != nil
-        defer { if parser.isWithinMessage, !session.hasEnded { session.connection.keepFragments(parser) } }
+        let connection = session.connection
+        var input =
+            connection.takeUnfinished()
+            ?? Unfinished(parser: FrameParser(role: .server, maxMessageSize: session.messageLimit))
+        input.parser.allowsDeflate = session.form.compression != nil
+        defer { if input.parser.isWithinMessage || input.lease != nil, !session.hasEnded { connection.keep(input) } }
         var consumed = 0
         while consumed < raw.count, !session.isBlocked {
             var event: FrameEvent?
             do throws(WebSocketError) {
-                event = try parser.next(raw, consumed: &consumed)
+                event = try input.parser.next(raw, consumed: &consumed)
                 if let inflater = session.edge.inflater {
-                    event = try event?.inflated(in: raw, by: inflater, limit: parser.maxMessageSize)
+                    event = try event?.inflated(in: raw, by: inflater, limit: input.parser.maxMessageSize)
                 }
             } catch {
-                session.close(Disconnect(code: error.closeCode.rawValue, reason: error.reason))
+                session.close(Disconnect(error))
                 return raw.count
             }
             guard let event else {
-                session.connection.stream.bytesNeeded = parser.bytesNeeded
-                return consumed
+                connection.stream.bytesNeeded = input.parser.bytesNeeded
+                return hold(raw.count - consumed, of: &input, for: session) ? consumed : raw.count
             }
+            if !input.parser.isWithinMessage { input.lease = nil }
             handle(event, in: raw, for: session)
             guard !session.hasEnded else { return raw.count }
         }
-        return consumed
+        return !input.parser.isWithinMessage || hold(0, of: &input, for: session) ? consumed : raw.count
+    }
+
+    /// Charges what has arrived of a large message. Returns false after closing the session.
+    ///
+    /// - Parameter available: the bytes of the frame that is not complete.
+    private func hold(_ available: Int, of input: inout Unfinished, for session: ClientSession) -> Bool {
+        let (edge, connection) = (session.edge, session.connection)
+        let (free, needed) = (edge.configuration.maxSize - input.parser.bufferedBytes, input.parser.bytesNeeded)
+        guard needed > free, input.parser.maxMessageSize > edge.configuration.maxSize else { return true }
+        guard edge.largeInputs.cover(available - free, of: connection, by: &input.lease) else {
+            session.close(.largeInput)
+            return false
+        }
+        if available > 0 { connection.stream.bytesNeeded = LargeInputs.nextStep(after: available, of: needed) }
+        return true
     }
 
     func resume(_ session: ClientSession) {}

@@ -50,7 +50,7 @@ import Tokens
         #expect(edge.upgradeRate == RateLimit(perSecond: 4, burst: 4))
         expectEqual(
             [hub.maxSessions, hub.subscriptionsPerSession, hub.historyLimit, hub.maxPatterns],
-            [311, 135, 6, 8]
+            [311, .max, 6, 8]
         )
         expectEqual([resp.maxClients, resp.patternsPerConnection, resp.channelBytes], [7, 8, 24])
         #expect(resp.idleTimeout == 9)
