@@ -91,7 +91,9 @@ package struct Identity: Equatable, Sendable {
         if !result.details.info.isEmpty { credentials.info = result.details.info }
         if !result.meta.isEmpty { credentials.meta = result.meta }
         if let roles = result.roles { credentials.roles = roles }
-        if let permissions = result.permissions { credentials.grants = RoomGrants(rooms: rooms, permissions: permissions) }
+        if let permissions = result.permissions {
+            credentials.grants = RoomGrants(rooms: rooms, permissions: permissions)
+        }
     }
 
     /// Identifies the client in logs.

@@ -142,7 +142,9 @@ extension ClientSession {
     private static let fewMemberships = 32
 
     final func row(of name: RoomName) -> Int? {
-        guard memberships.count > ClientSession.fewMemberships else { return memberships.firstIndex { $0.name == name } }
+        guard memberships.count > ClientSession.fewMemberships else {
+            return memberships.firstIndex { $0.name == name }
+        }
         return extras.rows?[name].map { Int($0) }
     }
 

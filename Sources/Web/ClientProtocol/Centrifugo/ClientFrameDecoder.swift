@@ -66,7 +66,11 @@ package struct ClientFrameDecoder {
         let tooLarge = ClientFrameError.tooLarge(limit: limits.command)
         guard bytes.count - limits.roomBytes <= limits.command else { throw tooLarge }
         // The copy keeps a command that waits for a backend from holding on to the whole frame.
-        var single = ClientFrameDecoder(ArraySlice(bytes.withUnsafeBytes { [UInt8]($0) }), format: format, limits: limits)
+        var single = ClientFrameDecoder(
+            ArraySlice(bytes.withUnsafeBytes { [UInt8]($0) }),
+            format: format,
+            limits: limits
+        )
         let command = Result { () throws(ClientFrameError) in try single.nextInPlace(isDelimited: false) }
         guard bytes.count - single.roomBytes <= limits.command else { throw tooLarge }
         return try command.get()

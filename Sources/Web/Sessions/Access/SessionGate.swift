@@ -263,7 +263,9 @@ struct SessionGate {
 
     /// The session's input has waited for the subscribe hook for so long that further subscribes would time out. An
     /// SDK repeats those that are refused for now, and keeps the others.
-    var isOverdue: Bool { isWaiting && session.extras.gate.pending.fullSince.map { $0 + SessionGate.longestBacklog <= edge.now } == true }
+    var isOverdue: Bool {
+        isWaiting && session.extras.gate.pending.fullSince.map { $0 + SessionGate.longestBacklog <= edge.now } == true
+    }
 
     func awaitsAccess(to room: RoomName) -> Bool { isWaiting && session.extras.gate.pending.awaitsAccess(to: room) }
 

@@ -565,7 +565,9 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
             // The client has to reconnect with its positions.
             return close(.insufficientState)
         }
-        sendRequested { PushEncoder.appendUnsubscribe(channel: membership.name.bytes, .insufficientState, as: format, to: &$0) }
+        sendRequested {
+            PushEncoder.appendUnsubscribe(channel: membership.name.bytes, .insufficientState, as: format, to: &$0)
+        }
     }
 
     // MARK: Backend calls

@@ -1,3 +1,4 @@
+import Foundation
 import Testing
 
 @testable import vencejo
@@ -28,5 +29,17 @@ extension RealProcesses {
             .enabled(if: installed("chromium") != nil && Python.has("websockets"), "needs Chromium and websockets")
         )
         func chatWithoutEditing() async throws { try await run("Pages/chat_page.py", "without_editing") }
+
+        @Test(
+            "pages of centrifuge-js with 1,000 private rooms miss nothing in three rolling restarts",
+            .thorough,
+            .enabled(
+                if: installed("chromium") != nil && Python.has("websockets")
+                    && ProcessInfo.processInfo.environment["VENCEJO_CENTRIFUGE_JS"] != nil,
+                "needs Chromium, websockets, and centrifuge.js in VENCEJO_CENTRIFUGE_JS"
+            ),
+            .timeLimit(.minutes(15))
+        )
+        func manyRooms() async throws { try await run("Pages/many_rooms.py") }
     }
 }
