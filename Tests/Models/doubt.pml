@@ -11,7 +11,7 @@
  * durable at once. A request may be late, lost or repeated while its sender keeps its role. An acknowledgement arrives
  * at once or never. A vote that is refused or lost only restricts the voter, so it is treated as a lost request.
  *
- * Assumption: a restore outlasts an election timeout, so deposed leaders step down.
+ * Nothing depends on time: a deposed leader or a candidate may outlast any restore, as a suspended machine does.
  *
  * Left out: pre-votes, damaged logs, snapshots, membership changes, excused voters, skipped terms, truncated entries
  * that a restore brings back, and the timeout that ends the doubt about unsynced keys.
@@ -19,6 +19,7 @@
  *   inDoubt, repairCommit, repair          LogIntegrity, DoubtTracker
  *   support, granted, count, decide        VoteTally, RaftNode.becomeLeader
  *   hasReconnected                         RaftNode.onVoterConnected
+ *   isUnchecked, checkTerm                 TermCheck, TermChecks
  *   become, campaign, answerVote, append   RaftNode
  *   configure, renewal                     RoomOwner.configuration, CopyCommand.doubt
  *
@@ -26,11 +27,12 @@
  * Mistake EARLY_REPAIR: LogIntegrity.hasCaughtUp does not wait for repairCommit.
  * Mistake SAME_EPOCHS: a leader in doubt begins with a no-op, as it does below feature level 5. If it is replaced
  *   before its configuration is committed, its successor keeps the old epochs.
- * Mistake OLD_BALLOT: VoteTally.ruleOutUnanimity does nothing. A candidate outlasts a restore, and wins with a ballot
- *   that is older than the voter's log.
- *
- * Gap DEPOSED_LEADER: a deposed leader outlasts a restore. The restored node has forgotten the newer term, so it helps
- *   that leader to commit, and catches up with it.
+ * Mistake OLD_BALLOT: VoteTally.distrust does nothing. A candidate outlasts a restore, and wins with a ballot that is
+ *   older than the voter's log.
+ * Mistake DEPOSED_LEADER: a restored node follows a leader without a term check. It has forgotten the newer term, so it
+ *   helps a deposed leader to commit, and catches up with it.
+ * Mistake RESTORED_WITNESS: a restored node answers heartbeats before its own term check. Two that have forgotten the
+ *   same term confirm a deposed leader to each other.
  */
 
 #define TERMS 3
@@ -51,9 +53,10 @@ byte commit[3] = { 1, 0, 0 }; /* What a leader has committed in its term. */
 byte support[3], granted[3];  /* The voters that agree with a candidate, and those of them that are not in doubt. */
 bool hasReconnected[3];       /* A voter has restarted during this candidate's election. */
 bool inDoubt[3];
+bool isUnchecked[3];          /* Restored, and no leader's term has been confirmed to it since. */
+bool leadsInDoubt[3];
 byte repairCommit[3] = NOT_STARTED;
 bool mayRestore[3] = { true, true, false };
-byte current;                 /* The winner of the last election, while it leads. Any other leader is deposed. */
 
 byte committed = 1;           /* For the property. Entries leave it when a leader in doubt goes on without them. */
 byte renewals;                /* The entries that lead to new epochs, from the last loss on. 0 if there was no loss. */
@@ -70,7 +73,7 @@ inline become(n, newRole, newTerm) {
     d_step {
         if :: newTerm != term[n] -> vote[n] = NOBODY; repairCommit[n] = NOT_STARTED :: else fi;
         role[n] = newRole; term[n] = newTerm; support[n] = 0; granted[n] = 0; hasReconnected[n] = false; commit[n] = 0;
-        current = (newRole == leader -> n : (current == n -> NOBODY : current))
+        leadsInDoubt[n] = false
     }
 }
 
@@ -105,7 +108,8 @@ inline decide(n) {
             witness(renewals != 0 && log[n] < second(term[n] - 1), "a successor finds that new epochs are still due")
         fi;
         assert(within(committed, log[n]));
-        become(n, leader, term[n]); inDoubt[n] = false; log[n] = log[n] | first(term[n])
+        last = granted[n]; become(n, leader, term[n]); leadsInDoubt[n] = !isQuorum(last); last = 0;
+        inDoubt[n] = false; isUnchecked[n] = false; log[n] = log[n] | first(term[n])
     :: else ->
         witness(isQuorum(support[n]), "a majority with a doubtful vote has to wait");
         witness(support[n] == 7, "ballots from before and after a restore do not add up")
@@ -162,18 +166,46 @@ inline append(from) {
     sent = 0
 }
 
-#ifdef DEPOSED_LEADER
-#define timesOut(n) false
+#ifdef RESTORED_WITNESS
+#define answersHeartbeats(n) true
 #else
-#define timesOut(n) (role[n] == leader && n != current)
+#define answersHeartbeats(n) (!isUnchecked[n])
+#endif
+
+/* Of three voters, only the leader and the third one together share a member with every quorum. */
+#define third(n) (3 - me - (n))
+
+inline checkTerm(from) {
+    become(me, follower, term[from]);
+    if
+    :: leadsInDoubt[from] && vote[me] == from ->
+        isUnchecked[me] = false; printf("a unanimous election confirms the term")
+    :: term[third(from)] <= term[from] && answersHeartbeats(third(from)) ->
+        become(third(from), follower, term[from]);
+        isUnchecked[me] = false; printf("the other voters confirm the term")
+    :: true -> witness(term[third(from)] > term[from], "a restored node does not follow a deposed leader")
+    fi
+}
+
+#ifdef DEPOSED_LEADER
+#define mayFollow true
+#else
+#define mayFollow (!isUnchecked[me])
+#endif
+
+#ifdef OLD_BALLOT
+#define oldBallot(n) 0
+#else
+#define oldBallot(n) (granted[n] & 1 << me)
 #endif
 
 inline restore() {
+    become(me, follower, term[me]);
     for (other : 0 .. 2) {
-        if :: other == me || timesOut(other) -> become(other, follower, term[other]) :: else fi;
-        hasReconnected[other] = role[other] == candidate
+        hasReconnected[other] = role[other] == candidate;
+        support[other] = support[other] - oldBallot(other); granted[other] = granted[other] - oldBallot(other)
     }
-    other = 0; mayRestore[me] = false; inDoubt[me] = true; repairCommit[me] = NOT_STARTED;
+    other = 0; mayRestore[me] = false; inDoubt[me] = true; isUnchecked[me] = true; repairCommit[me] = NOT_STARTED;
     dropAnyTail(log[me]);
     do :: log[me] < first(term[me]) -> term[me]-- :: else -> break od;
     vote[me] = (term[me] == 1 -> 0 : NOBODY)
@@ -198,7 +230,8 @@ end:
     }
     :: atomic {
         if :: isHeard(left, leader) -> other = left :: isHeard(right, leader) -> other = right fi;
-        append(other); other = 0
+        if :: mayFollow -> append(other) :: else -> checkTerm(other) fi;
+        other = 0
     }
     od
 }
