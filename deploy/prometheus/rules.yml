@@ -172,6 +172,17 @@ groups:
           command: "vencejo events --kind damage"
           runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#replicasdiverged"
 
+      - alert: VencejoWritesReplaced
+        expr: |-
+          replaced_write_files{job="vencejo"} > 0
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "A restored disk has undone acknowledged writes, which {{ $labels.node }} has saved"
+          command: "vencejo events --kind damage"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#writesreplaced"
+
       - alert: VencejoSplitBrain
         expr: |-
           split_brain_nodes{job="vencejo"} > 0

@@ -232,6 +232,21 @@ tests:
         eval_time: 480s
         exp_samples: [{labels: '{alertname="VencejoReplicasDiverged", node="n1"}', value: 1}]
 
+  - name: WritesReplaced
+    interval: 30s
+    input_series:
+      - series: 'replaced_write_files{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 0+0x13 1+0x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 480s
+        exp_samples: [{labels: '{alertname="VencejoWritesReplaced", node="n1"}', value: 1}]
+
   - name: SplitBrain
     interval: 30s
     input_series:

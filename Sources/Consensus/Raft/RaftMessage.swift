@@ -33,6 +33,14 @@ package struct RaftMessage: Equatable, Sendable {
         indirect case snapshot(SnapshotDescriptor)
         /// Transfers the leadership: the receiver must start an election now, without PreVote (Raft thesis, 3.10).
         case timeoutNow
+        /// A restored replica asks the leader to prove that it is not deposed. See `TermCheck`. Since feature level 7.
+        ///
+        /// - Parameter hasVoted: the replica has voted in this term, after the restore.
+        case termCheck(token: UInt64, hasVoted: Bool)
+        /// The answer to the `.termCheck` with this token.
+        case termConfirmed(token: UInt64)
+        /// The sender has committed entries that the leader lacks. See `TailGuard`. Since feature level 7.
+        case forkReport
     }
 
     package init(from: NodeID, to: NodeID, term: Term, body: Body) {
@@ -126,7 +134,7 @@ extension RaftMessage.Body {
     /// Whether the message is a reply to a leader or candidate.
     var isReply: Bool {
         switch self {
-        case .preVoteReply, .voteReply, .doubtfulVote, .appendReply, .heartbeatReply: true
+        case .preVoteReply, .voteReply, .doubtfulVote, .appendReply, .heartbeatReply, .termCheck, .forkReport: true
         default: false
         }
     }

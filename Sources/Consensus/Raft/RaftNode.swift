@@ -31,7 +31,7 @@ package struct RaftNode: Sendable {
     package private(set) var leader: NodeID?
     /// The applied membership.
     package private(set) var membership: Membership
-    /// This leader needed doubtful votes to win, so entries that an earlier leader committed may be lost.
+    /// This leader needed doubtful votes to win, or was told of a fork, so committed entries may be lost.
     package private(set) var leadsInDoubt = false
     package private(set) var anomalies = RaftAnomalies()
     /// Voters that no longer exist, so a unanimous vote does not need them. Example: node 3's disk was replaced, and a
@@ -52,6 +52,9 @@ package struct RaftNode: Sendable {
     private var timers: RaftTimers
     private var voter: Voter
     private var tally = VoteTally()
+    private var termCheck: TermCheck
+    /// A voter has reported a fork to this replica, which has not led or followed since.
+    private var knowsOfFork = false
     private var leadership: Leadership
     private var follower: Follower
     private var output: RaftOutput
@@ -63,13 +66,15 @@ package struct RaftNode: Sendable {
     ///     Those that are not among `restored.entries` are requested by a `LogRead` with this node as the peer.
     ///   - mayLackEnd: the newest entries that this replica acknowledged, and its last votes, may be missing on the
     ///     disk. Example: the data directory was restored from last night's backup.
-    ///   - seed: determines the election timeouts.
+    ///   - mayLackTerms: it may also have forgotten terms, so it follows nobody before a `TermCheck`.
+    ///   - seed: determines the election timeouts, and must differ from start to start.
     package init(
         id: NodeID,
         group: GroupID,
         membership: Membership,
         restored: RestoredReplica,
         mayLackEnd: Bool = false,
+        mayLackTerms: Bool = false,
         settings: RaftSettings,
         seed: UInt64
     ) {
@@ -85,6 +90,7 @@ package struct RaftNode: Sendable {
         voter = Voter(vote: restored.hardState.vote, promiseLength: settings.leasePromise)
         leadership = Leadership(id: id, settings: settings)
         follower = Follower(isDamaged: restored.isFaulty, mayLackEnd: mayLackEnd)
+        termCheck = TermCheck(isDue: mayLackTerms, token: seed)
         output = RaftOutput(sender: id)
         emittedSoftState = SoftState(role: .follower, leader: nil, term: term)
         // Promises are not persisted, so the replica may have given one just before it restarted.
@@ -109,6 +115,10 @@ package struct RaftNode: Sendable {
     package var isFaulty: Bool { follower.integrity.isFaulty }
     /// The replica is faulty, but at most its newest entries and votes are missing.
     package var mayLackEnd: Bool { follower.integrity.mayLackEnd }
+    package var awaitsTermCheck: Bool { termCheck.isDue }
+    /// The replica is damaged because it has committed entries that its leader lacks.
+    package var isForked: Bool { follower.isDamaged && anomalies.refusedTruncations > 0 }
+    package var tailGuard: TailGuard { follower.tailGuard.inEffect(for: id, in: membership) }
     private var isSnapshotApplied: Bool { applyQueue.snapshotIndex <= log.applied }
     private var softState: SoftState { mutating get { SoftState(role: role, leader: leader, term: term) } }
     private var hardState: HardState { mutating get { HardState(term: term, vote: voter.vote, commit: log.commit) } }
@@ -176,7 +186,8 @@ package struct RaftNode: Sendable {
         case .doubtfulVote(let isPreVote): handleBallot(.doubtful, isPreVote: isPreVote, in: message)
         case .append(let request):
             guard follow(message.from) else { return }
-            follower.append(request, from: message.from, term: term, &log, &storage, &applyQueue, &output, &anomalies)
+            let (from, tail) = (message.from, follower.tailGuard.inEffect(for: id, in: membership))
+            follower.append(request, from: from, term: term, tail, &log, &storage, &applyQueue, &output, &anomalies)
         case .heartbeat(let commit, let context):
             guard follow(message.from) else { return }
             if !storage.isInstallingSnapshot {
@@ -191,8 +202,15 @@ package struct RaftNode: Sendable {
             campaignIfTransferDue()
         case .appendReply(let reply):
             leadership.handle(reply, from: message.from, log: &log, output: &output, anomalies: &anomalies)
-        case .heartbeatReply(let context):
-            leadership.handleHeartbeatReply(round: context, from: message.from, lastIndex: log.lastIndex)
+        case .heartbeatReply(let round):
+            let last = log.lastIndex
+            leadership.handleHeartbeatReply(round, from: message.from, term: term, lastIndex: last, output: &output)
+        case .termCheck: if role == .leader { leadership.checkTerm(for: message, commit: log.commit, output: &output) }
+        case .termConfirmed(let token):
+            guard termCheck.confirm(token: token), follow(message.from) else { return }
+            // The leader resumes its probes.
+            output.send(.heartbeatReply(context: 0), to: message.from, term: term)
+        case .forkReport: if role == .leader, !leadsInDoubt { reelectInDoubt() }
         }
     }
 
@@ -227,15 +245,20 @@ package struct RaftNode: Sendable {
 
     private mutating func stepDown() { if role != .follower { become(.follower, term: term) } }
 
-    /// Accepts the sender as the leader of the current term. Returns false if that is impossible.
+    /// Accepts the sender as the leader of the current term. Returns false if that is impossible, or too early.
     private mutating func follow(_ sender: NodeID) -> Bool {
         guard role != .leader, term > 0 else {
             anomalies.malformedMessages += 1
             return false
         }
+        guard !termCheck.isDue else {
+            output.send(termCheck.request(in: term), to: sender, term: term)
+            return false
+        }
         stepDown()
         leader = sender
         termsToSkip = 0
+        knowsOfFork = false
         timers.restartElectionTimer()
         return true
     }
@@ -243,14 +266,23 @@ package struct RaftNode: Sendable {
     private mutating func becomeLeader() {
         invariant(role == .candidate && voter.vote == id, "a leader has voted for itself", "\(role), term \(term)")
         invariant(!follower.isDamaged && !storage.isInstallingSnapshot, "a leader has a usable log", "term \(term)")
-        let isInDoubt = !tally.hasQuorum(in: membership)
+        let isUnanimous = !tally.hasQuorum(in: membership)
+        let isInDoubt = exchange(&knowsOfFork, with: false) || isUnanimous
         become(.leader, term: term)
         leadsInDoubt = isInDoubt
         // This log has won the election, so there is no better one to catch up with.
         follower.markRepaired()
+        follower.tailGuard = .off
+        termCheck.noteWin()
         let command = isInDoubt && recordsDoubt ? CopyCommand.doubt.encoded : nil
-        leadership.start(term: term, membership: membership, command: command, log: &log)
+        leadership.start(term: term, membership: membership, command: command, isUnanimous: isUnanimous, log: &log)
         timers.startHeartbeats()
+    }
+
+    /// Starts a term that it will lead in doubt. If another replica wins, that one gets the fork's report as well.
+    private mutating func reelectInDoubt() {
+        knowsOfFork = true
+        if isPromotable { startElection(isTransfer: true) } else { stepDown() }
     }
 
     // MARK: - Elections
@@ -278,7 +310,7 @@ package struct RaftNode: Sendable {
     package mutating func forgetLeader() { if role == .follower { leader = nil } }
 
     /// A voter has a new link, so it may have restarted on an older disk. Call this before that link's first message.
-    package mutating func onVoterConnected() { if role == .candidate { tally.ruleOutUnanimity() } }
+    package mutating func onVoterConnected(_ voter: NodeID) { if role == .candidate { tally.distrust(voter) } }
 
     /// True if the message asks for a pre-vote that this replica refuses because its own log is more complete.
     package mutating func outranks(_ message: RaftMessage) -> Bool {
@@ -342,7 +374,10 @@ package struct RaftNode: Sendable {
 
     private mutating func handleVote(_ request: VoteRequest, in message: RaftMessage) {
         let ballot = ballot(for: request, in: message)
-        if ballot != .rejected { timers.restartElectionTimer() }
+        if ballot != .rejected {
+            timers.restartElectionTimer()
+            termCheck.noteVote(in: term)
+        }
         voter.answer(message, with: ballot, output: &output)
     }
 
@@ -549,6 +584,11 @@ package struct RaftNode: Sendable {
     /// snapshot is not needed, and the disk must not be changed.
     package mutating func prepareSnapshot(_ descriptor: SnapshotDescriptor) -> Bool {
         guard !storage.isInstallingSnapshot, role != .leader, log.needs(descriptor) else { return false }
+        // Nothing shows that the snapshot continues this log.
+        if case .against = tailGuard {
+            anomalies.refusedTruncations += 1
+            return false
+        }
         stepDown()
         storage.beginSnapshot()
         output.dropAcknowledgements()
@@ -605,9 +645,13 @@ package struct RaftNode: Sendable {
 
     /// Part of the acknowledged log is unreadable. The replica does not lead, vote or campaign until it is repaired.
     package mutating func markFaulty() {
-        follower.markDamaged()
+        follower.markDamaged(isForked: anomalies.refusedTruncations > 0)
         stepDown()
     }
+
+    /// Changes how the end of the log is protected. A leader's needs no protection.
+    package mutating func guardTail(_ new: TailGuard) { if role != .leader { follower.tailGuard = new } }
+    package var isWaitingWithTail: Bool { follower.tailGuard == .waiting }
 
     /// Whether a faulty replica has caught up with everything that it may have helped to commit.
     package var isRepaired: Bool {

@@ -4,7 +4,7 @@ import Primitives
 package struct RaftAnomalies: Equatable, Sendable {
     /// Messages for another node, with impossible numbers, or from a second leader of the same term.
     package var malformedMessages: UInt64 = 0
-    /// Appends that contradict a committed entry.
+    /// Appends that contradict a committed entry, and replacements that a `TailGuard` has taken for a fork.
     package var refusedTruncations: UInt64 = 0
     /// Commit indices after the end of the log.
     package var commitsBeyondLog: UInt64 = 0

@@ -93,6 +93,8 @@ package enum FeatureLevel {
     /// Entries of keys limit their replies and growth, batches may be answered in part, and relays poll for the long
     /// replies to blocked commands.
     @inlinable package static var boundedReplies: UInt16 { 7 }
+    /// A restored replica has the leader's term confirmed, and a replica tells the leader that their histories forked.
+    @inlinable package static var termChecks: UInt16 { 7 }
     /// What Redis clients publish is not stored unless a namespace asks for it, or the room is in use.
     @inlinable package static var plainChannels: UInt16 { 7 }
     /// RESTORE judges a dump of any RDB version by its type, and reads the short back lengths of listpacks.

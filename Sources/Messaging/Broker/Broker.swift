@@ -286,6 +286,9 @@ package final class Broker {
 
     package func onPeerDown(_ node: NodeID) { peerMonitor.linkWentDown(to: node) }
 
+    /// This node has revealed that the peer is running on a restored disk.
+    package func onPeerWentBack(_ node: NodeID) { context.replicas.guardTails(against: node) }
+
     /// Takes all peers whose links lose many packets.
     package func onLossyLinks(_ nodes: [NodeID]) {
         pacer.noteInput()
@@ -341,7 +344,9 @@ package final class Broker {
     }
 
     package func onTailSaved(_ tail: DivergedTail) {
-        context.replicas[GroupID(partition: tail.partition)]?.region?.tail?.noteSaved(tail)
+        let replica = context.replicas[GroupID(partition: tail.partition)]
+        replica?.region?.tail?.noteSaved(tail)
+        replica?.receiver.rescue?.noteSaved(tail)
     }
 
     /// False unless this cluster is the primary, as far as this shard knows.

@@ -14,6 +14,9 @@ extension RaftMessage {
         case snapshot = 9
         case timeoutNow = 10
         case doubtfulVote = 11
+        case termCheck = 12
+        case termConfirmed = 13
+        case forkReport = 14
     }
 
     /// Format: from u64, to u64, term varint, tag u8, then the fields of the body.
@@ -63,6 +66,14 @@ extension RaftMessage {
             header(.snapshot)
             writer.write(descriptor)
         case .timeoutNow: header(.timeoutNow)
+        case .termCheck(let token, let hasVoted):
+            header(.termCheck)
+            writer.write(token)
+            writer.write(UInt8(hasVoted ? 1 : 0))
+        case .termConfirmed(let token):
+            header(.termConfirmed)
+            writer.write(token)
+        case .forkReport: header(.forkReport)
         }
     }
 }
@@ -120,6 +131,9 @@ extension PeerDecoder {
         case .heartbeatReply: return .heartbeatReply(context: try reader.readVarint())
         case .snapshot: return .snapshot(try reader.readSnapshotDescriptor())
         case .timeoutNow: return .timeoutNow
+        case .termCheck: return .termCheck(token: try reader.read(UInt64.self), hasVoted: try flag("voted"))
+        case .termConfirmed: return .termConfirmed(token: try reader.read(UInt64.self))
+        case .forkReport: return .forkReport
         }
     }
 

@@ -143,6 +143,10 @@ package struct BrokerJournal: Sendable {
                 + "What was acknowledged last may be missing"
             events.append(kind: "recovery", text)
             logger.error("\(text)")
+        case .awaitsVoters(let voters):
+            let text = NodeWarnings.awaited(voters: voters.map(members.name(of:)), by: name)
+            events.append(kind: "recovery", text)
+            logger.warning("\(text)")
         case .joinRefused(let node, let name, let refusal):
             let reason =
                 switch refusal {

@@ -103,6 +103,12 @@ package enum NodeWarnings {
         ]
     }
 
+    /// Says whom a node waits for whose disk may have gone back in time.
+    package static func awaited(voters: [String], by name: String) -> String {
+        "\(name) may have forgotten elections, so some of its replicas wait until they reach "
+            + "\(voters.sorted().joined(separator: ", ")) to confirm their owners: bring back what is down or cut off"
+    }
+
     /// Says which members hold the feature level back.
     ///
     /// - Parameter members: the other members' names, and the levels and versions that gossip has reported for them.

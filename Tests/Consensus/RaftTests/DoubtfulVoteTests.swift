@@ -110,7 +110,7 @@ import Testing
             }
             candidate.takeReady(into: &ready)
             if isPreVote { candidate.onAppended(term: 7, index: 0) }
-            if hasReconnected { candidate.onVoterConnected() }
+            if hasReconnected { candidate.onVoterConnected(Self.ids[1]) }
         }
         let expected: [UInt8]? = hasReconnected ? nil : CopyCommand.doubt.encoded
         #expect(ready.entries.first?.data == expected && candidate.termsToSkip == 0)

@@ -71,6 +71,9 @@ extension TestCluster {
             return "heartbeat reply \(term)" + (context > 0 ? " round \(context)" : "")
         case .snapshot(let descriptor): return "snapshot \(term) \(descriptor.index)/\(descriptor.term)"
         case .timeoutNow: return "timeout now \(term)"
+        case .termCheck: return "term check \(term)"
+        case .termConfirmed: return "term confirmed \(term)"
+        case .forkReport: return "fork report \(term)"
         }
     }
 }

@@ -7,7 +7,7 @@ import Rooms
 /// Random peer messages of every case, for round trips and as seeds of the fuzzers.
 struct RandomMessages {
     static let cases = 66
-    static let raftCases = 11
+    static let raftCases = 14
     var random: Xoshiro256
 
     init(seed: UInt64) { random = Xoshiro256(seed: seed) }
@@ -358,6 +358,9 @@ struct RandomMessages {
         case 7: body = .heartbeatReply(context: number())
         case 8: body = .snapshot(descriptor())
         case 9: body = .doubtfulVote(isPreVote: flip())
+        case 10: body = .termCheck(token: number(), hasVoted: flip())
+        case 11: body = .termConfirmed(token: number())
+        case 12: body = .forkReport
         default: body = .timeoutNow
         }
         return RaftMessage(from: NodeID(random.next()), to: NodeID(random.next()), term: number(), body: body)

@@ -188,6 +188,33 @@ def corrupt_memory(lab):
     lab.every(1, lambda: redis(lab, "INCR visits", connection=connection))
 
 
+@drill("WritesReplaced", "on n3 differs", also=["ReplicasDiverged", "NodeUnreachable", "QuorumLost"])
+def restore_a_disk_unnoticed(lab):
+    """Only n3 knows that n2 once had more, and is down when n2 starts on an older disk."""
+    lab.cluster(3)
+    lab.wait_for_replicas()
+    lab.stop(1)
+    lab.nodes[2].send_signal(signal.SIGSTOP)
+    lab.run("cp -a data/n2 image")
+    lab.nodes[2].send_signal(signal.SIGCONT)
+    until(lambda: "result" in lab.publish(node=3), "a write without n1")
+    # n3 saves what it knows of n2 once a second.
+    time.sleep(3)
+    for node in (2, 3):
+        lab.stop(node)
+    # A snapshot of the disk would bring these two files back unchanged.
+    for name in ("LOCK", "SEAL"):
+        os.replace(f"data/n2/{name}", f"image/{name}")
+    shutil.rmtree("data/n2")
+    os.rename("image", "data/n2")
+    for node in (1, 2):
+        lab.start(node)
+    until(lambda: "result" in lab.publish(), "a write without n3")
+    lab.start(3)
+    lab.nodes[2].wait(120)
+    lab.start(2)
+
+
 @drill("SplitBrain", "2 different clusters")
 def found_two_clusters(lab):
     lab.configure(2)

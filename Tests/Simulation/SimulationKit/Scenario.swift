@@ -75,6 +75,8 @@ package enum Fault: CaseIterable, Sendable {
     case drain
     /// A node is paused for longer than every lease, and loses its links. It may be killed soon afterwards.
     case longPause
+    /// An owner is suspended with its clock, and another voter is restored from a copy before the owner resumes.
+    case suspension
 
     var isRepeated: Bool {
         switch self {
@@ -84,7 +86,9 @@ package enum Fault: CaseIterable, Sendable {
     }
 
     /// Is only survived by a majority that it has spared.
-    var needsMajority: Bool { [.bitFlip, .restoredDisk, .clonedDisk, .permanent, .changedLog].contains(self) }
+    var needsMajority: Bool {
+        [.bitFlip, .restoredDisk, .clonedDisk, .suspension, .permanent, .changedLog].contains(self)
+    }
 
     /// Needs a second node.
     var isBetweenNodes: Bool {
@@ -134,7 +138,7 @@ package struct Scenario: Equatable, Sendable {
             case _ where isAlone && (fault.needsMajority || fault.isBetweenNodes): false
             case .join where isAlone: random.chance(1, in: 4)
             // These runs take twice as long.
-            case .longPause: random.chance(faultShare, in: 32)
+            case .longPause, .suspension: random.chance(faultShare, in: 32)
             case .regionLink, .forcedPromotion: random.chance(1, in: 2)
             case .restoredMajority where features.contains(.standby): random.chance(1, in: 3)
             case .restoredMajority, .permanent, .changedLog: random.chance(1, in: 6)

@@ -75,6 +75,8 @@ struct Swarm {
         if nodes == 1 { faults.removeAll(where: \.isBetweenNodes) }
         // A restored majority waits for the vote of every replica, and a damaged one has none.
         if scenario.has(.restoredMajority) { faults.removeAll { $0 == .bitFlip } }
+        // Together with a clock that stands still, a wrong one could form a majority.
+        if scenario.has(.suspension) { faults.removeAll { $0 == .clockJump } }
         agreesOnTime = nodes >= 3 && !faults.contains(.leave)
         if !agreesOnTime, scenario.has(.standby) { faults.removeAll { $0 == .clockJump } }
         faultSpacing = .milliseconds(random.pick([150, 300, 600, 900]))
@@ -85,7 +87,7 @@ struct Swarm {
             faultSpacing = faultSpacing * 2
             faultPhase = faultPhase + .seconds(2)
         }
-        if scenario.has(.longPause) { faultPhase = faultPhase + .seconds(4) }
+        if scenario.has(.longPause) || scenario.has(.suspension) { faultPhase = faultPhase + .seconds(4) }
         tick = random.pick([.milliseconds(10), .milliseconds(20)])
         latency = random.pick([.microseconds(100), .microseconds(500), .milliseconds(2), .milliseconds(5)])
         syncTime = random.pick([.microseconds(200), .milliseconds(1), .milliseconds(4), .milliseconds(10)])
@@ -197,8 +199,8 @@ struct Swarm {
     /// No fault makes owners disagree on the time by more than a few milliseconds.
     var keepsExactTime: Bool { nodes + spares == 1 ? keepsTime : faults.allSatisfy(Swarm.timelyFaults.contains) }
     /// The log's time is right, give or take a network delay.
-    var keepsTime: Bool { agreesOnTime || !faults.contains(.clockJump) }
-    var restoresDisks: Bool { faults.contains(.restoredDisk) || faults.contains(.clonedDisk) }
+    var keepsTime: Bool { (agreesOnTime || !faults.contains(.clockJump)) && !faults.contains(.suspension) }
+    var restoresDisks: Bool { [Fault.restoredDisk, .clonedDisk, .suspension].contains(where: faults.contains) }
 
     var partitionIDs: [PartitionID] { (0..<UInt32(allPartitions)).map { PartitionID($0) } }
 

@@ -149,6 +149,17 @@ final class MeshLink: ByteStreamHandler {
         mesh.handshakeEnded(self)
     }
 
+    /// Tells a dialler that considers the link to be up that this node's disk went back, then closes the connection.
+    private func disown(_ why: String) {
+        reason = why
+        state = .ended
+        var frame = ByteWriter()
+        WatermarkFrame.encode([], into: &frame)
+        sendNow(frame.bytes)
+        stream.finish()
+        mesh.handshakeEnded(self)
+    }
+
     /// Closes the connection without telling the peer a reason.
     func reset(_ why: String) {
         guard state != .ended else { return }
@@ -198,7 +209,7 @@ final class MeshLink: ByteStreamHandler {
             // Another link may have been established since the proof. The dialler already considers this one to be up,
             // so it is too late for a refusal.
             if let why = mesh.objectionToProven(self) { return reset(why) }
-            if let why = witness?.objection(toOwn: knownWatermark, knownBy: name) { return reset(why) }
+            if let why = witness?.objection(toOwn: knownWatermark, knownBy: name) { return disown(why) }
             if mesh.winsTie(against: self) { return reset("both nodes dialled at once") }
             establish()
         case (_, .watermark(let watermark))

@@ -6,7 +6,8 @@ import Primitives
 ///
 /// Called on the mesh's loop.
 package protocol MeshWitness: AnyObject {
-    /// A node has announced its watermark (`Mesh.announce`).
+    /// A node has announced its watermark (`Mesh.announce`). An empty one says that the node gives up the link, because
+    /// its disk lacks what this node remembers of it.
     func hear(_ watermark: [UInt8], from node: NodeID)
     /// The last watermark of a node, or empty if there is none.
     func mark(of node: NodeID) -> [UInt8]

@@ -27,11 +27,15 @@ struct VoteTally: Sendable {
         mayBeUnanimous = true
     }
 
-    /// A voter may have been restored since this election began, so only a quorum of regular votes can still win it.
+    /// A voter may have been restored since this election began, and then knows nothing of its vote. That vote no
+    /// longer counts, and only a quorum of regular votes can still win the election.
     ///
     /// Example: node 1 gets a ballot from node 2, and is paused. Nodes 2 and 3 commit entries in a later term, and node
     /// 3 is restored. It would now agree with node 1, although node 2 no longer does.
-    mutating func ruleOutUnanimity() { mayBeUnanimous = false }
+    mutating func distrust(_ voter: NodeID) {
+        mayBeUnanimous = false
+        granted.removeAll { $0 == voter }
+    }
 
     /// Returns false if the voter has already answered. Only its first ballot counts.
     mutating func record(_ ballot: Ballot, from voter: NodeID) -> Bool {

@@ -11,14 +11,15 @@ struct LogIntegrity: Sendable {
         /// The log has no holes, but may lack its newest entries and votes. The replica's vote counts only if all
         /// voters agree: then the most complete log wins, and nobody is left who could know more.
         case mayLackEnd
-        /// Acknowledged entries are unreadable. The replica does not campaign, and votes only if `wasRestoredDamaged`.
+        /// Acknowledged entries are unreadable. The replica does not campaign, and votes only if `isOutOfUse`.
         case damaged
     }
 
     private var state: State
     /// The log had holes in a directory that was restored as a whole, for example from a disk image taken while the
-    /// node was writing. Nobody can use what it has, so the replica goes along with whatever all others agree on.
-    private let wasRestoredDamaged: Bool
+    /// node was writing. Or its history has forked from the leader's. Nobody can use what it has, so the replica goes
+    /// along with whatever all others agree on.
+    private var isOutOfUse: Bool
     /// The term in which this faulty replica and the leader have agreed where its log ends.
     private var repairTerm: Term = 0
     /// The leader's commit index at that moment. Up to there, it may have counted on entries that this replica lacks.
@@ -26,7 +27,7 @@ struct LogIntegrity: Sendable {
 
     init(isDamaged: Bool, mayLackEnd: Bool) {
         state = isDamaged ? .damaged : mayLackEnd ? .mayLackEnd : .intact
-        wasRestoredDamaged = isDamaged && mayLackEnd
+        isOutOfUse = isDamaged && mayLackEnd
     }
 
     var isFaulty: Bool { state != .intact }
@@ -38,11 +39,12 @@ struct LogIntegrity: Sendable {
         switch state {
         case .intact: isCandidateComplete ? .granted : .rejected
         case .mayLackEnd: isCandidateComplete ? .doubtful : .rejected
-        case .damaged: wasRestoredDamaged ? .doubtful : .rejected
+        case .damaged: isOutOfUse ? .doubtful : .rejected
         }
     }
 
-    mutating func markDamaged() {
+    mutating func markDamaged(isForked: Bool) {
+        if isForked { isOutOfUse = true }
         guard state != .damaged else { return }
         state = .damaged
         repairTerm = 0

@@ -25,8 +25,8 @@ struct LeaderReads: Sendable {
     var pendingCount: Int { rounds.count }
     var isRoundDue: Bool { rounds.isRoundDue }
     var hasReady: Bool { !confirmed.isEmpty || rounds.isRoundDue }
-    /// The round that regular heartbeats repeat in case its messages were lost, or 0 if no read is waiting.
-    var heartbeatContext: UInt64 { rounds.count > 0 ? rounds.round : 0 }
+    /// The newest round, or 0.
+    var round: UInt64 { rounds.round }
 
     mutating func advance(to now: Instant) { self.now = now }
 
@@ -49,6 +49,9 @@ struct LeaderReads: Sendable {
         if takingLease { lease.began(round: round, at: now) }
         return round
     }
+
+    /// Starts a round even if the lease is held. Returns the round to broadcast.
+    mutating func forceRound() -> UInt64 { rounds.beginRound() }
 
     /// A member has answered `round`. Confirms the reads for which that completes a quorum.
     mutating func confirm(round: UInt64, by member: NodeID, replicator: inout Replicator) {

@@ -8,6 +8,8 @@ import Primitives
 /// `RaftNode` has already accepted the sender of each message as the leader of `term`.
 struct Follower: Sendable {
     private(set) var integrity: LogIntegrity
+    /// Ends by itself once the whole log matches a leader's.
+    var tailGuard = TailGuard.off
 
     /// - Parameters:
     ///   - isDamaged: some entries that this replica has acknowledged are unreadable.
@@ -15,14 +17,17 @@ struct Follower: Sendable {
     init(isDamaged: Bool, mayLackEnd: Bool) { integrity = LogIntegrity(isDamaged: isDamaged, mayLackEnd: mayLackEnd) }
 
     var isDamaged: Bool { integrity.isDamaged }
-    mutating func markDamaged() { integrity.markDamaged() }
+    mutating func markDamaged(isForked: Bool) { integrity.markDamaged(isForked: isForked) }
     mutating func markRepaired() { integrity.markRepaired() }
 
     /// Adds the request's entries to the log if they continue it, and answers the leader.
+    ///
+    /// - Parameter protection: what `tailGuard` means in the current membership.
     mutating func append(
         _ request: AppendRequest,
         from sender: NodeID,
         term: Term,
+        _ protection: TailGuard,
         _ log: inout RaftLog,
         _ storage: inout StorageHandoff,
         _ applyQueue: inout ApplyQueue,
@@ -44,18 +49,28 @@ struct Follower: Sendable {
             if !integrity.isDamaged { anomalies.refusedTruncations += 1 }
             return
         }
-        if request.previousIndex < log.commit { return output.acknowledge(through: log.commit, to: sender, term: term) }
+        if request.previousIndex < log.commit {
+            // After a fork, the leader's log is only known to match as far as the request reaches.
+            let matched = protection == .off ? log.commit : min(log.commit, request.lastIndex)
+            if matched == request.lastIndex, matched == log.lastIndex { tailGuard = .off }
+            return output.acknowledge(through: matched, to: sender, term: term)
+        }
         guard log.term(at: request.previousIndex) == request.previousTerm else {
             return output.send(.appendReply(log.rejection(of: request)), to: sender, term: term)
         }
         // Truncate only for a real conflict. Duplicated and late messages must not shorten the log.
         if let conflict = request.entries.firstIndex(where: { log.term(at: $0.index) != $0.term }) {
             let index = request.entries[conflict].index
-            if index <= log.lastIndex { storage.truncate(&log, after: index - 1) }
+            if index <= log.lastIndex {
+                if case .against = protection { anomalies.refusedTruncations += 1 }
+                guard protection == .off else { return }
+                storage.truncate(&log, after: index - 1)
+            }
             log.append(request.entries[conflict...])
             applyQueue.noteAppended(request.entries[conflict...])
         }
         assert(request.lastIndex <= log.lastIndex, "only entries of the log are acknowledged")
+        if request.lastIndex == log.lastIndex { tailGuard = .off }
         log.commitTo(min(request.commit, request.lastIndex))
         output.acknowledge(through: request.lastIndex, to: sender, term: term)
     }

@@ -11,6 +11,7 @@ struct Leadership: Sendable {
     private let id: NodeID
     private var proposals: Proposals
     private var reads: LeaderReads
+    private var termChecks = TermChecks()
 
     init(id: NodeID, settings: RaftSettings) {
         self.id = id
@@ -37,7 +38,8 @@ struct Leadership: Sendable {
     ///
     /// - Parameter command: normally nil. A leader that won only with the votes of replicas that may have lost entries
     ///   passes `CopyCommand.doubt`, which warns later leaders that committed entries may be missing.
-    mutating func start(term: Term, membership: Membership, command: [UInt8]?, log: inout RaftLog) {
+    mutating func start(term: Term, membership: Membership, command: [UInt8]?, isUnanimous: Bool, log: inout RaftLog) {
+        termChecks.isElectedByAll = isUnanimous
         replicator.start(term: term, membership: membership, log: log)
         proposals.start(term: term, command: command, log: &log)
     }
@@ -47,6 +49,7 @@ struct Leadership: Sendable {
         proposals.reset()
         replicator.reset()
         reads.reset()
+        termChecks = TermChecks()
     }
 
     /// Call it once per election timeout. Returns false if no quorum has answered in that time, and the leader must
@@ -136,12 +139,35 @@ struct Leadership: Sendable {
     mutating func advance(to now: Instant) { reads.advance(to: now) }
 
     mutating func sendHeartbeats(commit: LogIndex, output: inout RaftOutput) {
-        replicator.broadcastHeartbeat(commit: commit, context: reads.heartbeatContext, output: &output)
+        // A round that is still awaited is repeated, in case its messages were lost.
+        let context = reads.pendingCount > 0 || !termChecks.isEmpty ? reads.round : 0
+        replicator.broadcastHeartbeat(commit: commit, context: context, output: &output)
     }
 
-    mutating func handleHeartbeatReply(round: UInt64, from peer: NodeID, lastIndex: LogIndex) {
+    mutating func handleHeartbeatReply(
+        _ round: UInt64,
+        from peer: NodeID,
+        term: Term,
+        lastIndex: LogIndex,
+        output: inout RaftOutput
+    ) {
         replicator.handleHeartbeatReply(from: peer, lastIndex: lastIndex)
         reads.confirm(round: round, by: peer, replicator: &replicator)
+        if !termChecks.isEmpty { termChecks.answer(term: term, replicator: replicator, output: &output) }
+    }
+
+    /// Takes a `.termCheck`. Repeating it starts no further round.
+    mutating func checkTerm(for message: RaftMessage, commit: LogIndex, output: inout RaftOutput) {
+        guard case .termCheck(let token, let hasVoted) = message.body else { return }
+        if hasVoted, termChecks.isElectedByAll {
+            return output.send(.termConfirmed(token: token), to: message.from, term: message.term)
+        }
+        guard !termChecks.has(token: token, of: message.from) else { return }
+        let round = reads.forceRound()
+        termChecks.add(token: token, of: message.from, round: round)
+        termChecks.answer(term: message.term, replicator: replicator, output: &output)
+        replicator.broadcastHeartbeat(commit: commit, context: round, output: &output)
+        reads.confirm(round: round, by: id, replicator: &replicator)
     }
 
     /// Queues a linearizable read at the commit index `index`. The `ReadState` that confirms it has the same `context`.

@@ -132,6 +132,15 @@ struct Replicator: Sendable {
         return Quorum.jointValue(progress) { $0.confirmedRead }
     }
 
+    /// Whether every quorum includes this leader, or a voter that has answered the round. Then no later term had a
+    /// leader when the round began. Of an even number of voters, half are enough.
+    func rulesOutElection(before round: UInt64) -> Bool {
+        func isBlocked(_ voters: [Progress]) -> Bool {
+            2 * voters.count { $0.id == id || $0.confirmedRead >= round } >= voters.count
+        }
+        return isBlocked(progress.filter(\.isVoter)) && isBlocked(progress.filter(\.isOutgoingVoter))
+    }
+
     // MARK: - Replies
 
     /// The leader's own log is durable up to `index`. Returns false if that was already known.

@@ -116,6 +116,8 @@ package struct BrokerStatus: Sendable {
     /// How far the most loaded node is above the mean. Nil unless this node is the control leader.
     package var imbalance: Double?
     package var roomMemory = RoomMemory()
+    /// See `BrokerEvent.awaitsVoters`.
+    package var awaitedVoters: [NodeID] = []
 }
 
 extension [BrokerStatus] {

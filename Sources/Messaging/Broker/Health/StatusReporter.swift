@@ -127,7 +127,8 @@ final class StatusReporter {
             busiest: context.busyNames.busiest,
             hot: load.hot,
             imbalance: controlAgent.controlLeader?.imbalance,
-            roomMemory: roomMemory
+            roomMemory: roomMemory,
+            awaitedVoters: context.replicas.awaitedVoters
         )
     }
 

@@ -49,7 +49,7 @@ final class PeerMonitor {
         ownerships.announce(to: node)
         for replica in context.replicas.all where replica.replay.isReplaying { replica.reportReplay() }
         for replica in context.replicas.all where replica.raft.membership.isVoter(node) {
-            replica.raft.onVoterConnected()
+            replica.raft.onVoterConnected(node)
         }
         elections.campaignWhereNobodyLeads()
     }

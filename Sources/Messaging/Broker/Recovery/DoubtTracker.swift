@@ -7,14 +7,22 @@ final class DoubtTracker {
     /// Partitions that resumed although entries may be missing, and when. They have not been reported yet.
     private var takenInDoubt: [(partition: PartitionID, at: Instant)] = []
 
+    /// The voters that replicas were last found to wait for.
+    private var awaited: [NodeID] = []
+    private var nextLook: Instant
+
     private let context: ShardContext
 
-    init(_ context: ShardContext) { self.context = context }
+    init(_ context: ShardContext) {
+        self.context = context
+        nextLook = context.now + context.settings.degradedAfter * 2
+    }
 
     /// Called on every Raft tick.
     func tick() {
         resolve()
         report()
+        reportAwaitedVoters()
     }
 
     func notePossibleLoss(in partition: PartitionID) { takenInDoubt.append((partition, context.now)) }
@@ -54,6 +62,13 @@ final class DoubtTracker {
         guard replica.isFaulty else { return false }
         guard let partition = replica.group.partition else { return true }
         return context.control.placement?.replicas(of: partition).contains(context.settings.node) ?? false
+    }
+
+    private func reportAwaitedVoters() {
+        guard context.doubt == .all, nextLook <= context.now else { return }
+        nextLook = context.now + context.settings.ownersInterval
+        let before = exchange(&awaited, with: context.replicas.awaitedVoters)
+        if awaited != before, !awaited.isEmpty { context.output.events.append(.awaitsVoters(awaited)) }
     }
 
     /// Reports the partitions that were taken over in doubt, together, because a restored cluster has many.

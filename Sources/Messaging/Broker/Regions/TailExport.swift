@@ -1,7 +1,7 @@
 import Primitives
 import Raft
 
-/// Commands that a former primary committed, and that its successor never received.
+/// Commands that a former primary committed, and that its successor never received. Or those of a forked replica.
 package struct DivergedTail: Equatable, Sendable {
     package var partition: PartitionID
     /// The generation that replaced them.
@@ -9,6 +9,8 @@ package struct DivergedTail: Equatable, Sendable {
     package var entries: [Entry]
     /// Earlier commands of the tail had already left the log.
     package var isTruncated: Bool
+    /// The last term of the forked replica's log (`ForkRescue`). Nil if a promotion has replaced the commands.
+    package var forkedTerm: Term?
 
     package init(partition: PartitionID, generation: UInt64, entries: [Entry], isTruncated: Bool) {
         self.partition = partition

@@ -6,6 +6,9 @@ import Raft
 /// Decides when this shard's replicas campaign. They go in placement order, well before Raft's election timeout, which
 /// keeps failovers short and avoids split votes.
 final class Elections {
+    /// Far below `RegionSettings.skippedTerms`, by which a standby recognizes a restart of its primary.
+    private static let skippedTerms: Range<Term> = 8..<24
+
     private let context: ShardContext
     private let leaderships: LeadershipTransfers
 
@@ -18,7 +21,39 @@ final class Elections {
     func prepareTick(of replica: Replica) {
         replica.raft.holdsBack = holdsBack(replica)
         replica.raft.recordsDoubt = recordsDoubt(replica)
-        if replica.raft.leader == nil { replica.raft.excused = formerVoters(of: replica) }
+        if replica.raft.leader == nil { prepareCampaign(of: replica) }
+        if replica.withRaft({ $0.isWaitingWithTail }), hasMetVoters(of: replica) { replica.raft.guardTail(.off) }
+    }
+
+    private func prepareCampaign(of replica: Replica) {
+        replica.raft.excused = formerVoters(of: replica)
+        let range = Elections.skippedTerms
+        guard replica.raft.termsToSkip < range.upperBound else { return }
+        replica.raft.termsToSkip =
+            mayRepeatTerm(replica) ? range.lowerBound + context.random.below(UInt64(range.count)) : 0
+    }
+
+    /// True if one voter is missing, and another has come back since the leader was lost. Those two may have held an
+    /// election that the latter has forgotten, if its disk was restored unnoticed. With the same term, the two
+    /// histories would have different entries of the same index and term, and no replica would see the fork.
+    private func mayRepeatTerm(_ replica: Replica) -> Bool {
+        guard let lostAt = replica.hasHadLeader ? replica.leaderLostAt : context.begunAt, replica.raft.term > 0 else {
+            return false
+        }
+        let others = replica.raft.membership.voters.filter { $0 != context.settings.node }
+        let present = context.peers.filter { others.contains($0.id) && $0.isUp && !$0.isSuspected }
+        return present.count < others.count && present.contains { $0.upSince >= lostAt }
+    }
+
+    /// True once each voter has had the chance to learn from this node that its disk was restored, or has been waited
+    /// for long enough. Such a voter says so as soon as the link is up.
+    private func hasMetVoters(of replica: Replica) -> Bool {
+        context.now - context.begunAt >= context.settings.meetingTime
+            || replica.raft.membership.voters.allSatisfy { voter in
+                voter == context.settings.node
+                    || context.peers[voter].map { $0.isUp && context.now - $0.upSince >= context.settings.keepalive }
+                        == true
+            }
     }
 
     /// Lets the groups that a suspected peer led elect another leader. Suspicion is only a hint: votes make a leader.
@@ -65,7 +100,7 @@ final class Elections {
         guard let due = replica.campaignAt, due <= context.now, !holdsBack(replica) else { return }
         replica.campaignAt = nil
         guard replica.raft.leader == nil, leaderships.mayLead else { return }
-        replica.raft.excused = formerVoters(of: replica)
+        prepareCampaign(of: replica)
         replica.raft.recordsDoubt = recordsDoubt(replica)
         // A candidate is already waiting for votes.
         if replica.raft.role != .candidate { replica.raft.campaign() }

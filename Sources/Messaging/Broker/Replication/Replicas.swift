@@ -20,6 +20,8 @@ final class Replicas {
     private var discarding: Set<GroupID> = []
     /// Groups for which that has failed, for example on a full disk.
     private var undiscarded: [GroupID] = []
+    /// The last peer whose restore this node has revealed.
+    private var restoredPeer: NodeID?
 
     init(_ context: ShardContext) {
         self.context = context
@@ -56,6 +58,22 @@ final class Replicas {
         }
     }
 
+    /// The peer has taken part on a restored disk without knowing it, so its groups may have forked.
+    func guardTails(against peer: NodeID) {
+        restoredPeer = peer
+        for replica in all { replica.raft.guardTail(.against(peer)) }
+    }
+
+    /// The voters that are out of reach, and without which replicas here get no `TermCheck`. Sorted.
+    var awaitedVoters: [NodeID] {
+        guard context.settings.doubt == .all else { return [] }
+        let voters = all.filter { $0.raft.awaitsTermCheck }.flatMap { replica in
+            replica.group.partition.flatMap { context.control.placement?.replicas(of: $0) }
+                ?? replica.raft.membership.voters
+        }
+        return Set(voters).filter { !context.isHeard($0) }.sorted()
+    }
+
     // MARK: Making replicas
 
     /// Makes the group's replica, from disk or new. `membership` is used if there is no snapshot that names the
@@ -73,6 +91,8 @@ final class Replicas {
             state = try context.settings.stateMachine(of: partition, snapshot: bytes)
         }
         let isKeys = group.partition.map { Int($0.rawValue) >= context.settings.partitions } ?? false
+        // The shard's doubt may end before the node learns that it has had a replica of this group, too.
+        let mayLackTerms = context.settings.doubt == .all && context.featureLevel >= FeatureLevel.termChecks
         let replica = Replica(
             group: group,
             raft: RaftNode(
@@ -81,6 +101,7 @@ final class Replicas {
                 membership: base,
                 restored: restored,
                 mayLackEnd: context.doubt >= (isKeys ? .keys : .all),
+                mayLackTerms: mayLackTerms,
                 settings: context.settings.raft(of: group),
                 seed: context.random.next()
             ),
@@ -92,6 +113,10 @@ final class Replicas {
         if restored.hardState.term > 0, context.settings.region.isConfigured || context.control.region != nil {
             let range = RegionSettings.skippedTerms
             replica.raft.termsToSkip = range.lowerBound + context.random.below(UInt64(range.count))
+        }
+        if restored.lastIndex > 0 {
+            let isMeeting = context.now - context.begunAt < context.settings.meetingTime
+            replica.raft.guardTail(restoredPeer.map(TailGuard.against) ?? (isMeeting ? .waiting : .off))
         }
         rows[replica.row] = replica
         replica.saver.noteLoaded(bytes: restored.snapshotState.count)

@@ -210,6 +210,8 @@ package enum BrokerEvent: Sendable {
     /// All voters of these partitions have agreed on the most complete log, because too few of them are certain to have
     /// everything that they acknowledged.
     case endsMayBeMissing([PartitionID])
+    /// This node was restored, and some of its replicas follow no leader until these voters can be reached.
+    case awaitsVoters([NodeID])
     /// A node asked to join and was refused.
     case joinRefused(NodeID, name: String, JoinRefusal)
     /// This node's clock differs from the cluster's time by this much. Positive if it is ahead.

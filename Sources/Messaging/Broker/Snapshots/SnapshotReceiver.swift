@@ -29,6 +29,8 @@ final class SnapshotReceiver {
     /// old log gets into the new one.
     private(set) var isInstalling = false
     private var askedAt: Instant?
+    /// Nil unless the replica is forked, and a snapshot has arrived.
+    private(set) var rescue: ForkRescue?
     private static let timeout = Interval.seconds(10)
 
     init(_ replica: Replica, _ context: ShardContext) {
@@ -52,12 +54,24 @@ final class SnapshotReceiver {
             leader != context.settings.node
         else { return false }
         askedAt = context.now
+        reportFork(to: leader)
         context.output.peers.append(Envelope(leader, .snapshotRequest(replica.group)))
         return true
     }
 
+    /// Makes the leader begin new epochs before it repairs a forked replica. What only a learner has committed was lost
+    /// by all voters, and the election after their restore has begun new epochs already.
+    private func reportFork(to leader: NodeID) {
+        let node = context.settings.node
+        guard replica.raft.isForked, replica.raft.membership.isVoter(node),
+            context.featureLevel >= FeatureLevel.termChecks
+        else { return }
+        let report = RaftMessage(from: node, to: leader, term: replica.raft.term, body: .forkReport)
+        context.send(.raft(replica.group, report), to: leader)
+    }
+
     func receive(_ chunk: SnapshotChunk, from node: NodeID) {
-        guard chunk.term >= replica.raft.term, !isInstalling else { return }
+        guard chunk.term >= replica.raft.term, !isInstalling, !replica.raft.awaitsTermCheck else { return }
         if transfer?.descriptor != chunk.descriptor || transfer?.from != node {
             let index = chunk.descriptor.index
             guard chunk.offset == 0, index <= LogIndex.max / 2, (1...(index + 1)).contains(chunk.firstEntry) else {
@@ -89,12 +103,16 @@ final class SnapshotReceiver {
     /// Replaces the replica on disk once no append to the old log is in flight.
     func installWhenIdle() {
         guard let transfer, transfer.isComplete, !isInstalling, replica.pendingAppends == 0 else { return }
+        guard replica.isFaulty ? isRescued(before: transfer) : replica.raft.tailGuard != .waiting else { return }
         if !replica.isFaulty, !replica.raft.prepareSnapshot(transfer.descriptor) {
-            // The log has caught up in the meantime.
+            // The log has caught up in the meantime, or is forked.
             self.transfer = nil
             return reportProgress(transfer.from, index: transfer.descriptor.index, received: .max)
         }
         assert(replica.raft.role != .leader, "a leader's log is never replaced")
+        // The leader may have sent the snapshot of its own accord.
+        reportFork(to: transfer.from)
+        rescue = nil
         isInstalling = true
         context.output.storage.append(
             .installSnapshot(
@@ -104,6 +122,15 @@ final class SnapshotReceiver {
                 entries: transfer.entries
             )
         )
+    }
+
+    /// Returns false while entries of a forked partition remain to be saved.
+    private func isRescued(before transfer: Transfer) -> Bool {
+        guard replica.raft.isForked, let owner = replica.owner else { return true }
+        let rescue = rescue ?? ForkRescue(owner, surviving: transfer.entries)
+        self.rescue = rescue
+        rescue.proceed()
+        return rescue.isComplete
     }
 
     /// Storage has replaced the replica, or failed to. Returns the bytes of the state if it succeeded. They have to be
@@ -138,5 +165,6 @@ final class SnapshotReceiver {
         // The sender no longer leads, or has given up the transfer.
         let isOver = replica.raft.leader.map { $0 != transfer.from } ?? false
         if isOver || context.now - transfer.lastProgress > SnapshotReceiver.timeout { self.transfer = nil }
+        installWhenIdle()
     }
 }

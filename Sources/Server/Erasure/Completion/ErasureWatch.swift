@@ -65,7 +65,9 @@ struct ErasureWatch {
         if status.hasCheckpoints { reasons.append("keeps files for a backup in progress") }
         // Scripts and dead letters take a message to any partition, and a lost write has no offset to tell it by.
         for name in status.diverged {
-            reasons.append("has writes that a forced promotion left behind: review and delete diverged/\(name)")
+            reasons.append(
+                "has writes that a forced promotion or a restore left behind: review and delete diverged/\(name)"
+            )
         }
         return reasons
     }

@@ -37,6 +37,8 @@ final class Bootstrap: @unchecked Sendable {
     private var exitReason: String?
     /// Messages that peers send only once per link, buffered until the brokers exist.
     private var kept: [(node: NodeID, message: PeerMessage)] = []
+    /// The last peer whose restore this node has revealed before there were brokers.
+    private var restoredPeer: NodeID?
     private var waitingReason: String?
     /// For answers to operators while there are no brokers.
     private weak var links: Mesh?
@@ -109,6 +111,9 @@ final class Bootstrap: @unchecked Sendable {
             if router == nil, reason.hasPrefix("refused by the peer: \(MemberList.givenUp)") {
                 logger.endProcess(reason, status: NodeError.leftStatus)
             }
+            if let peer = members?.nodes.first(where: { revealsRestore(of: $0.name, reason) }) {
+                noteRestore(of: peer.id)
+            }
             if !hasEntered {
                 search.refused(reason, at: MonotonicClock.now())
             } else if reason.hasPrefix("refused by the peer: \(DuplicateCheck.wentBack)") {
@@ -116,6 +121,20 @@ final class Bootstrap: @unchecked Sendable {
             }
         }
         router?.receive(event)
+    }
+
+    /// Whether a link was refused because the peer runs on a disk that lacks what this node remembers of it.
+    private func revealsRestore(of peer: String, _ refusal: String) -> Bool {
+        refusal.contains(Bootstrap.loss(of: peer, knownBy: name))
+            || refusal.hasPrefix("\(DuplicateCheck.wentBack) of '\(peer)'")
+    }
+
+    private static func loss(of node: String, knownBy peer: String) -> String {
+        "\(peer) knows that the disk of \(node) went back in time"
+    }
+
+    private func noteRestore(of peer: NodeID) {
+        if let router { router.receive(restoreOf: peer) } else { restoredPeer = peer }
     }
 
     func receive(_ message: PeerMessage, from node: NodeID) {
@@ -141,6 +160,7 @@ final class Bootstrap: @unchecked Sendable {
     /// From now on, the brokers get the mesh's events, starting with the links that are up.
     func open(_ router: MeshRouter) {
         self.router = router
+        if let restoredPeer { router.receive(restoreOf: restoredPeer) }
         for (node, name) in linked {
             passOnLevel(of: node)
             router.receive(.up(node, name: name))
@@ -158,6 +178,7 @@ final class Bootstrap: @unchecked Sendable {
 
 extension Bootstrap: MeshWitness {
     func hear(_ mark: [UInt8], from node: NodeID) {
+        if mark.isEmpty { noteRestore(of: node) }
         if let mark = DiskWatermark(decoding: mark) { storage.watermarks.hear(mark, from: node) }
     }
 
@@ -166,7 +187,7 @@ extension Bootstrap: MeshWitness {
     func objection(toOwn mark: [UInt8], knownBy peer: String) -> String? {
         guard exitReason == nil, let lack = DiskWatermark(decoding: mark).flatMap(storage.watermarks.compare)
         else { return exitReason }
-        let reason = "\(peer) knows that the disk of \(name) went back in time: \(lack)"
+        let reason = "\(Bootstrap.loss(of: name, knownBy: peer)): \(lack)"
         if hasEntered, search.loss == nil { exitInDoubt(reason) } else { search.wentBack(reason) }
         return exitReason
     }

@@ -59,6 +59,11 @@ final class MeshRouter: Sendable {
         }
     }
 
+    /// The peer has been running on a restored disk without knowing it.
+    func receive(restoreOf peer: NodeID) {
+        for shard in 0..<map.shards { first.deliver(.call { $0.broker.onPeerWentBack(peer) }, to: shard) }
+    }
+
     func receive(level: UInt16, of node: NodeID) {
         first.deliver(.call { $0.broker.onLevelTold(level, by: node) }, to: 0)
     }

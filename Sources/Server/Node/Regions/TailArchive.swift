@@ -7,8 +7,8 @@ import Logging
 import Primitives
 import Rooms
 
-/// Saves what a former primary committed and its successor never received, as JSON Lines with one log entry per line.
-/// Nodes never read or remove these files.
+/// Saves what a former primary or a forked replica committed and its successor lacks, as JSON Lines with one log entry
+/// per line. Nodes never read or remove these files.
 struct TailArchive: Sendable {
     /// A string if it is valid UTF-8, and otherwise `{"base64": …}`.
     private struct Text: Encodable {
@@ -57,6 +57,8 @@ struct TailArchive: Sendable {
         var commands: [RedisCommand]?
     }
 
+    private static let forkPrefix = "fork-"
+
     let path: String
     private let dataDirectory: String
     private let roomPartitions: Int
@@ -72,21 +74,29 @@ struct TailArchive: Sendable {
 
     var exists: Bool { access(path, F_OK) == 0 }
 
+    /// The files with entries of forked replicas, which remain until an operator removes them.
+    var forkFileCount: Int {
+        guard exists, let names = try? PosixDisk().list(path) else { return 0 }
+        return names.count { $0.hasPrefix(TailArchive.forkPrefix) && $0.hasSuffix(".jsonl") }
+    }
+
     /// Calls `saved` on another thread once the file is durable. After a failure, the broker offers the tail again.
     func save(_ tail: DivergedTail, then saved: @escaping @Sendable () -> Void) {
         queue.add {
             let first = String(tail.entries.first?.index ?? 0)
             let padded = String(repeating: "0", count: max(0, 12 - first.count)) + first
-            let file = "\(path)/g\(tail.generation)-p\(tail.partition.rawValue)-\(padded).jsonl"
+            let history = tail.forkedTerm.map { "\(TailArchive.forkPrefix)t\($0)" } ?? "g\(tail.generation)"
+            let successor = tail.forkedTerm == nil ? "the new primary" : "the partition's owner"
+            let file = "\(path)/\(history)-p\(tail.partition.rawValue)-\(padded).jsonl"
             do {
                 let disk = PosixDisk()
                 if !exists { try disk.makeDirectory(path) }
                 try disk.synchronizeDirectory(dataDirectory)
                 try disk.replace(file, in: path, with: Array(text(of: tail).utf8))
-                logger.notice("saved log entries that the new primary lacks", metadata: ["file": "\(file)"])
+                logger.notice("saved log entries that \(successor) lacks", metadata: ["file": "\(file)"])
                 saved()
             } catch {
-                logger.error("cannot save log entries that the new primary lacks", metadata: ["reason": "\(error)"])
+                logger.error("cannot save log entries that \(successor) lacks", metadata: ["reason": "\(error)"])
             }
         }
     }

@@ -42,7 +42,7 @@ package enum MetricsCatalogue {
                 NodeMetrics.fanOut.map(\.description) + NodeMetrics.partitions.map(\.description)
                     + NodeMetrics.differences.map(\.description)
             ),
-            ("Replication", ClusterMetrics.replication.map(\.description)),
+            ("Replication", ClusterMetrics.replication.map(\.description) + ClusterMetrics.forks.map(\.description)),
             ("Regions", RegionMetrics.all.map(\.description)),
             ("PostgreSQL outboxes", OutboxSample.metrics.map(\.description)),
             ("Backups", ClusterMetrics.backups.map(\.description)),

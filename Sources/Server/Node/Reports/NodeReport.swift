@@ -259,6 +259,8 @@ struct NodeReport: NodeReporting {
                 + node.agreement.warnings + NodeWarnings.blocked(messages: reports.sum(\.broker.blockedMessages))
                 + node.setup.expiryWarnings
         )
+        let awaited = Set(reports.flatMap(\.broker.awaitedVoters)).map(node.members.name(of:))
+        if !awaited.isEmpty { report.warnings.append(NodeWarnings.awaited(voters: awaited, by: node.name)) }
         if let error = node.writer.flushError { report.warnings.append(NodeStorage.flushWarning(for: error)) }
         if report.placementEpoch > 0 {
             report.warnings += NodeWarnings.lowLevel(
@@ -381,6 +383,7 @@ struct NodeReport: NodeReporting {
         metrics.add(SessionMetrics.all, of: sessions)
         let id = node.storage.directory.record.cluster?.description
         metrics.add(ClusterMetrics.replication, of: ClusterMetrics(shards: brokers, members: node.members, id: id))
+        metrics.add(ClusterMetrics.forks, of: node.tails.forkFileCount)
         metrics.add(ClusterMetrics.backups, of: node.records.backups.withLock { $0 })
         let keyBytes = brokers.sum(\.keys.memory)
         let info = RedisInfoMetrics(shards: reports.map(\.resp), server: reports[0].respNode, memory: keyBytes)

@@ -22,6 +22,14 @@ package struct ClusterMetrics {
 
     private var owned: [BrokerStatus.Partition] { shards.flatMap(\.partitions).filter { $0.load != nil } }
 
+    package static var forks: [Metric<Int>] {
+        [
+            Metric("replaced_write_files", .gauge, "Files in `diverged` with writes that a restored disk has undone.") {
+                $0
+            }
+        ]
+    }
+
     package static var replication: [Metric<ClusterMetrics>] {
         [
             Metric("cluster_info", .gauge, "Always 1. The label gives the cluster's id.", by: "id") {

@@ -87,6 +87,44 @@ extension RealProcesses {
         }
 
         @Test(
+            "a restore that nobody could notice in time saves the writes that it undoes, and raises an alert",
+            .timeLimit(.minutes(3)),
+            arguments: [(restored: 1, intact: 2), (restored: 2, intact: 1)]
+        )
+        func fork(restored: Int, intact: Int) async throws {
+            try await ProcessCluster.run { cluster in
+                try await cluster.startAtNewestLevel()
+                try await cluster.publishOnce()
+                await cluster.kill(0)
+                try await cluster.takeImage(restored)
+                let lost = try await cluster.publishOnce(by: intact)
+                try await cluster.awaitMarks()
+                for index in 1...2 { await cluster.kill(index) }
+                try await cluster.restore(restored, .blocks)
+                for index in [0, restored] { try cluster.start(index) }
+                try await cluster.awaitReady([0, restored])
+                #expect(try await cluster.publishOnce() == lost)
+
+                try cluster.start(intact)
+                #expect(await cluster.child(restored)?.wait() == .code(70))
+                try cluster.start(restored)
+                let folder = cluster.nodes[intact].data + "/diverged/"
+                let isSaved = try await eventually(within: 60) {
+                    ((try? FileManager.default.contentsOfDirectory(atPath: folder)) ?? []).contains { name in
+                        (try? String(contentsOfFile: folder + name, encoding: .utf8))?.contains("lobby") == true
+                    }
+                }
+                #expect(isSaved)
+                try await cluster.awaitReady()
+                #expect(try await cluster.publishOnce(by: intact).epoch != lost.epoch)
+                let isRaised = try await eventually(within: 30) {
+                    try await cluster.status(intact).conditions?.contains { $0.name == "WritesReplaced" } == true
+                }
+                #expect(isRaised)
+            }
+        }
+
+        @Test(
             "an operator can declare a restore with a file, and chown does not count as one",
             .timeLimit(.minutes(1))
         )

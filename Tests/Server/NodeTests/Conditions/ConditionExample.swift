@@ -63,6 +63,7 @@ struct ConditionExample {
         """,
         "ReplicasMissing": "copies_missing 0 1; mesh_link_up,peer=n2 1",
         "ReplicasDiverged": "copies_differing_total,peer=n2,partition=1 0 1",
+        "WritesReplaced": "replaced_write_files 0 1",
         "SplitBrain": "split_brain_nodes 0 1",
         "ClusterReplaced": "cluster_info,id=a 1 nan; cluster_info,id=b nan 1",
         "ClockSkewed": "clock_skew_seconds 0.9 -1.1",

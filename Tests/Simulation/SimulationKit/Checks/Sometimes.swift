@@ -92,6 +92,7 @@ package enum Sometimes: String, CaseIterable, Sendable {
     case replicaRemoved = "a replica was removed"
     case turnedBack = "a disk went back in time"
     case severalTurnedBack = "a disk went back in time before another one had caught up"
+    case deposedMetRestored = "a suspended owner that was deposed resumed beside a restored node"
     case lossToldAtStart = "a node learned from another one that its disk went back, before it had brokers"
     case lossToldLater = "a node learned from another one that its disk went back, and exited"
     case lossReported = "a majority went back in time, and what was lost was reported"

@@ -20,7 +20,7 @@ extension SimulatedCluster {
     }
 
     /// Registers how to heal a fault, and heals it after `interval` at the latest.
-    private func until(_ interval: Interval, _ heal: @escaping () -> Void) {
+    func until(_ interval: Interval, _ heal: @escaping () -> Void) {
         let id = nextHealer
         nextHealer += 1
         healers.append((id, heal))
@@ -148,6 +148,7 @@ extension SimulatedCluster {
         case .resign: resign(someNode())
         case .drain: SimulatedDrain(of: someNode()).begin()
         case .longPause: pauseBeyondLeases(someNode())
+        case .suspension: Suspension(in: self)?.begin()
         case .restoredDisk: rollBack()
         case .clonedDisk: cloneDisk()
         case .regionLink, .forcedPromotion, .restoredMajority, .permanent, .changedLog:

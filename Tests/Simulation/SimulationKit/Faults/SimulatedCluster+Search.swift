@@ -37,7 +37,7 @@ extension SimulatedCluster {
         }
     }
 
-    private func stepSearch(_ node: SimulatedNode) {
+    func stepSearch(_ node: SimulatedNode) {
         guard case (var search, let recovery, let verdict)? = node.bootstrap else { return }
         if case .wait = search.step(at: now) {
             for peer in nodes where peer !== node { introduce(node, &search, to: peer) }

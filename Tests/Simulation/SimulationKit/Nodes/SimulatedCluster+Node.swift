@@ -271,7 +271,7 @@ extension SimulatedCluster {
             }
             events.removeAll { if case .request = $0 { true } else { false } }
             // A shard reads the clock again at the end of its turn.
-            for broker in node.brokers { broker.advance(now: now, wall: node.wall) }
+            for broker in node.brokers { broker.advance(now: node.now, wall: node.wall) }
             drain(node)
         }
         for event in events { schedule(node, event, after: .zero) }
@@ -280,7 +280,7 @@ extension SimulatedCluster {
     // MARK: Events
 
     func handle(_ event: NodeEvent, at node: SimulatedNode) {
-        for broker in node.brokers { broker.advance(now: now, wall: node.wall) }
+        for broker in node.brokers { broker.advance(now: node.now, wall: node.wall) }
         switch event {
         case .tick:
             trace.note(2, now.nanoseconds, UInt64(node.index))
@@ -307,8 +307,8 @@ extension SimulatedCluster {
             exchangeWatermarks(node)
             followRoutes(of: node)
             for edge in node.edges {
-                edge.browsers.tick(now: now, wall: node.wall)
-                edge.redis.tick(now: now, wall: node.wall)
+                edge.browsers.tick(now: node.now, wall: node.wall)
+                edge.redis.tick(now: node.now, wall: node.wall)
             }
             drain(node)
             guard node.isRunning else { return }
@@ -364,6 +364,10 @@ extension SimulatedCluster {
                 let output = broker.output
                 broker.output = BrokerOutput()
                 simulation.regions?.carry(output, from: node, shard: shard)
+                for tail in output.tails where tail.forkedTerm != nil {
+                    if !oracle.mayRewind { fail("node \(node.id): \(tail.partition) has forked") }
+                    schedule(node, .edge(shard: shard) { _ in broker.onTailSaved(tail) }, after: .milliseconds(1))
+                }
                 for event in output.events { note(event, at: node) }
                 for decision in output.decisions { execute(decision, at: node) }
                 for request in output.storage { store(request, shard: shard, at: node) }
@@ -448,7 +452,8 @@ extension SimulatedCluster {
         case .endsMayBeMissing(let partitions): reportedLosses.formUnion(partitions)
         case .lostOwnership, .controlLeader, .peerSuspected, .peerRecovered, .degraded, .restored, .joinRefused,
             .recovered, .replicaRemains, .partitionHot, .partitionCool, .loadUneven, .loadEven,
-            .leadershipMoved, .clockWrong, .clockRight, .scheduleBlocked, .scriptFlushed, .clientsStranded:
+            .leadershipMoved, .clockWrong, .clockRight, .scheduleBlocked, .scriptFlushed, .awaitsVoters,
+            .clientsStranded:
             break
         }
     }

@@ -14,7 +14,7 @@ final class SimulatedDirectLog: DirectLog {
         random = Xoshiro256(seed: seed)
     }
 
-    var now: Instant { node.cluster.now }
+    var now: Instant { node.now }
 
     func timeIfFree() -> (now: Instant, wall: Timestamp)? {
         let faults = node.disk.faults

@@ -70,6 +70,8 @@ final class SimulatedNode {
     var hasHadPeers = false
     /// Milliseconds that the wall clock is off.
     var wallOffset: Int64 = 0
+    /// For how long the monotonic clock of this process has stood still.
+    var clockLag = Interval.zero
     /// Until then, the other nodes may still have a reading from before the clock was corrected.
     var seemsWrongUntil = Instant.zero
     /// `Fault.permanent` has left it broken.
@@ -152,6 +154,8 @@ final class SimulatedNode {
 
     var name: String { "n\(id)" }
 
+    /// The monotonic clock of the process.
+    var now: Instant { Instant(nanoseconds: cluster.now.nanoseconds - clockLag.nanoseconds) }
     var trueWall: Timestamp { 1_700_000_000_000 + cluster.now.nanoseconds / 1_000_000 }
     var wall: Timestamp { UInt64(Int64(trueWall) + wallOffset) }
 
@@ -205,6 +209,7 @@ final class SimulatedNode {
         store = nil
         logHold = LogHold(lifetime: .max)
         isPaused = false
+        clockLag = .zero
         absence = nil
         isDraining = false
         deferred = []

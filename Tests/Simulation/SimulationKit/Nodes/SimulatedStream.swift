@@ -178,7 +178,7 @@ final class SimulatedLoop: EdgeLoop, RESPLoop {
         random = Xoshiro256(seed: seed)
     }
 
-    var now: Instant { node.cluster.now }
+    var now: Instant { node.now }
     var wall: Timestamp { node.wall }
     /// The simulation settles brokers after every event.
     func needsSettling() {}

@@ -49,7 +49,7 @@ final class RegionPair {
         let side = side(of: node.cluster)
         let here = sides[side]
         let there = sides[1 - side]
-        for tail in output.tails {
+        for tail in output.tails where tail.forkedTerm == nil {
             let save = NodeEvent.edge(shard: shard) { [unowned self] _ in
                 ledger.saved(tail, at: side)
                 node.brokers[shard].onTailSaved(tail)

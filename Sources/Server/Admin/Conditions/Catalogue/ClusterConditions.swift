@@ -120,6 +120,14 @@ enum ClusterConditions: ConditionGroup {
             run: "vencejo events --kind damage"
         ),
         Condition(
+            "WritesReplaced",
+            .critical,
+            "A restored disk has undone acknowledged writes, which {node} has saved",
+            when: .metric("replaced_write_files").above(0),
+            for: 0,
+            run: "vencejo events --kind damage"
+        ),
+        Condition(
             "SplitBrain",
             .critical,
             "Some nodes run as a separate cluster",
