@@ -32,7 +32,7 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
     private var isEnding = false
     /// All input was read.
     private var isAtEnd = false
-    /// The kept input will be offered to the handler again, in this turn of the loop or the next.
+    /// The kept input will be offered to the handler again, in this turn of the loop or a later one.
     private var isOfferDue = false
     private var isFinishing = false
     private var endedWhileOffering = false
@@ -58,7 +58,7 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
 
     init(_ group: SocketGroup) {
         self.group = group
-        super.init(takesInput: true)
+        super.init(takesInput: true, isUrgent: group.settings.isUrgent)
     }
 
     package var shard: Shard { group.shard }
@@ -333,15 +333,17 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
         guard isPaused else { return }
         isPaused = false
         guard tailCount > 0, !isOffering else { return watch() }
-        // Done in a separate task, because the caller may be in the middle of changing its own state. The socket is not
-        // read before that: if the handler consumes little at a time, the peer's input would accumulate here.
+        // Done later, because the caller may be in the middle of changing its own state. The socket is not read
+        // before that: if the handler consumes little at a time, the peer's input would accumulate here.
         isOfferDue = true
-        shard.loop.execute {
-            self.isOfferDue = false
-            self.offerTail()
-            self.watch()
-            if self.isAtEnd, !self.isFinishing, self.handler?.owesAnswer != true { self.close(.peer) }
-        }
+        shard.loop.resume(self)
+    }
+
+    func offerKeptInput() {
+        isOfferDue = false
+        offerTail()
+        watch()
+        if isAtEnd, !isFinishing, handler?.owesAnswer != true { close(.peer) }
     }
 
     /// For a protocol on top of this stream, in which the peer has said that it sends nothing more.

@@ -31,6 +31,7 @@ package final class DatagramSocket: PollHandle, @unchecked Sendable {
         self.maxBytes = min(maxBytes, shard.readBuffer.count)
         self.receive = receive
         self.closed = closed
+        super.init(isUrgent: true)
     }
 
     /// Binds a socket. `receive` is called for each datagram with its sender; a datagram longer than `maxBytes` is cut

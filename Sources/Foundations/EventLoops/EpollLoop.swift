@@ -1,4 +1,5 @@
 import CPosixShims
+import DequeModule
 import Dispatch
 import Glibc
 import Locks
@@ -15,8 +16,10 @@ package class PollHandle: @unchecked Sendable {
     fileprivate final var events: UInt32 = 0
     /// The loop may read for this handle together with others, and pass the result to `received`.
     final var takesInput: Bool
+    /// The loop reads it in every turn, however many other descriptors are waiting.
+    final let isUrgent: Bool
 
-    init(takesInput: Bool = false) { self.takesInput = takesInput }
+    init(takesInput: Bool = false, isUrgent: Bool = false) { (self.takesInput, self.isUrgent) = (takesInput, isUrgent) }
 
     /// `events` are bits of epoll(7).
     func ready(_ events: UInt32) {}
@@ -42,7 +45,8 @@ package enum UringUse: Sendable {
 ///
 /// Each turn handles ready sockets, due timers, tasks from other threads, and the loop's own tasks, in this order, and
 /// then ends the turn of its shard. A task that is added by another task runs in the next turn, so tasks cannot starve
-/// the sockets.
+/// the sockets. Nor can a crowd of sockets starve the timers or the urgent sockets: the events that a turn has no time
+/// for are handled in the following turns, before the loop asks for new ones.
 package final class EpollLoop: EventLoop, @unchecked Sendable {
     private typealias Work = @Sendable () -> Void
 
@@ -66,6 +70,12 @@ package final class EpollLoop: EventLoop, @unchecked Sendable {
         var drop: Work
     }
 
+    private struct PostponedEvent {
+        var ready: vencejo_ready
+        /// What the loop has already read for the handle. Nil if it has not.
+        var input: [UInt8]?
+    }
+
     private let name: String
     private let usesUring: UringUse
     private let epoll: Int32
@@ -83,8 +93,16 @@ package final class EpollLoop: EventLoop, @unchecked Sendable {
     private var timers: [Timer] = []
     private var handles: ContiguousArray<PollHandle?> = []
     private var freeSlots: [UInt32] = []
-    /// Slots that become free at the end of the turn. Until then, its events may still refer to their former handles.
+    /// Slots that become free when no event is left that may refer to their former handles.
     private var slotsLeft: [UInt32] = []
+    private var urgentSlots: [UInt32] = []
+    /// The events that earlier turns have had no time for. The next one is last.
+    private var postponed: [PostponedEvent] = []
+    /// Streams that have been resumed, and whose handlers have yet to get the input that was kept for them.
+    private var resumed: Deque<ByteStream> = []
+    /// When this turn's time for sockets ends.
+    private var socketsEnd = Instant.distantFuture
+    private var isOutOfTime = false
     private var whenEnded: [Work] = []
     /// How long the loop has waited for something to do.
     private(set) var idleTime = Interval.zero
@@ -97,6 +115,9 @@ package final class EpollLoop: EventLoop, @unchecked Sendable {
 
     private static let bellSlot = UInt32.max
     private static let eventsPerTurn = 256
+    private static let socketTimePerTurn = Interval.milliseconds(10)
+    /// Less input than this takes too little time to be worth a look at the clock.
+    private static let briefInput = 128
 
     /// Starts the thread. Stops the process if there is no descriptor or thread for it.
     init(name: String, uring: UringUse, pollsIfBusy: Bool) {
@@ -142,21 +163,63 @@ package final class EpollLoop: EventLoop, @unchecked Sendable {
     }
 
     private func turn(_ ready: UnsafeMutablePointer<vencejo_ready>) {
-        let count = wait(ready)
-        isShared = count > 1
-        if let uring {
-            for start in stride(from: 0, to: count, by: Uring.capacity) {
-                handle(ready + start, min(count - start, Uring.capacity), uring)
-            }
-        } else {
-            for index in 0..<count { handle(ready[index]) }
-        }
+        if postponed.isEmpty { handleNewEvents(ready) } else { handlePostponedEvents() }
         runTimers()
         runTasks()
+        if !resumed.isEmpty { offerKeptInput() }
         endTurnOfShard()
-        guard !slotsLeft.isEmpty else { return }
+        guard !slotsLeft.isEmpty, postponed.isEmpty else { return }
         freeSlots.append(contentsOf: slotsLeft)
         slotsLeft.removeAll(keepingCapacity: true)
+    }
+
+    private func handleNewEvents(_ ready: UnsafeMutablePointer<vencejo_ready>) {
+        let count = wait(ready)
+        isShared = count > 1
+        beginSocketTime()
+        var next = 0
+        while next < count, !isOutOfTime {
+            if let uring {
+                let batch = min(count - next, Uring.capacity)
+                handle(ready + next, batch, uring)
+                next += batch
+            } else {
+                handle(ready[next])
+                next += 1
+            }
+        }
+        guard isOutOfTime || count == EpollLoop.eventsPerTurn else { return }
+        for index in next..<count { postponed.append(PostponedEvent(ready: ready[index])) }
+        postponed.reverse()
+        readUrgentSockets()
+    }
+
+    private func handlePostponedEvents() {
+        beginSocketTime()
+        while !isOutOfTime, let event = postponed.popLast() {
+            guard var input = event.input else {
+                handle(event.ready)
+                continue
+            }
+            input.withUnsafeMutableBytes { handles[Int(event.ready.slot)]?.received($0.count, $0) }
+            checkSocketTime()
+        }
+        readUrgentSockets()
+    }
+
+    private func beginSocketTime() {
+        isOutOfTime = false
+        if isShared { socketsEnd = MonotonicClock.now() + EpollLoop.socketTimePerTurn }
+    }
+
+    private func checkSocketTime() { if isShared, MonotonicClock.now() >= socketsEnd { isOutOfTime = true } }
+
+    /// epoll reports ready descriptors in rotation, so a crowd would leave these unread for many turns.
+    private func readUrgentSockets() {
+        for slot in urgentSlots {
+            guard let handle = handles[Int(slot)], handle.events & VENCEJO_EPOLL_READ != 0 else { continue }
+            handle.ready(VENCEJO_EPOLL_READ)
+        }
     }
 
     /// Waits until there is something to do, and returns the number of ready descriptors.
@@ -188,6 +251,7 @@ package final class EpollLoop: EventLoop, @unchecked Sendable {
     private func handle(_ ready: vencejo_ready) {
         guard ready.slot != EpollLoop.bellSlot else { return }
         handles[Int(ready.slot)]?.ready(ready.events)
+        checkSocketTime()
     }
 
     /// Reads from all sockets that only have input with one system call, and then handles all events in order.
@@ -205,22 +269,28 @@ package final class EpollLoop: EventLoop, @unchecked Sendable {
         var read = 0
         for index in 0..<count {
             guard ready[index].events == isRead else {
-                handle(ready[index])
+                if isOutOfTime { postponed.append(PostponedEvent(ready: ready[index])) } else { handle(ready[index]) }
                 continue
             }
             // A handle that was closed in the meantime is no longer registered, and its input is dropped.
-            let slot = Int(ready[index].slot)
-            handles[slot]?.received(uring.result(at: read), uring.bytes(at: read))
-            // The buffer was filled, so there may be more input.
-            if uring.result(at: read) == Uring.bufferSize { handles[slot]?.ready(VENCEJO_EPOLL_READ) }
+            let (slot, result, bytes) = (Int(ready[index].slot), uring.result(at: read), uring.bytes(at: read))
             read += 1
+            // An urgent socket is read again in this turn, which must not overtake this input.
+            if isOutOfTime, result > 0, handles[slot]?.isUrgent == false {
+                postponed.append(PostponedEvent(ready: ready[index], input: Array(bytes[..<result])))
+                continue
+            }
+            handles[slot]?.received(result, bytes)
+            // The buffer was filled, so there may be more input.
+            if result == Uring.bufferSize { handles[slot]?.ready(VENCEJO_EPOLL_READ) }
+            if result >= EpollLoop.briefInput { checkSocketTime() }
         }
     }
 
     /// Returns how long to wait for sockets, in nanoseconds. Negative means no limit.
     private func timeout() -> Int64 {
         let mayWait =
-            tasks.isEmpty && unended == nil
+            tasks.isEmpty && unended == nil && resumed.isEmpty
             && posted.withLock { posted in
                 posted.isAsleep = posted.tasks.isEmpty
                 return posted.isAsleep
@@ -257,6 +327,18 @@ package final class EpollLoop: EventLoop, @unchecked Sendable {
         batch.removeAll(keepingCapacity: batch.capacity <= 4096)
     }
 
+    /// Calls `ByteStream.offerKeptInput` in this turn or a later one. A crowd that is resumed together takes several.
+    func resume(_ stream: ByteStream) { if stream.isUrgent { resumed.prepend(stream) } else { resumed.append(stream) } }
+
+    private func offerKeptInput() {
+        var left = resumed.count
+        let end = left > 1 ? MonotonicClock.now() + EpollLoop.socketTimePerTurn : .distantFuture
+        repeat {
+            resumed.removeFirst().offerKeptInput()
+            left -= 1
+        } while left > 0 && MonotonicClock.now() < end
+    }
+
     /// Calls `Shard.endTurn` in this turn, or in the next one if called from there.
     func needsEndOfTurn(of shard: Shard) { unended = shard }
 
@@ -277,6 +359,7 @@ package final class EpollLoop: EventLoop, @unchecked Sendable {
             runTasks()
             endTurnOfShard()
         } while !mayEnd()
+        resumed = []
         for work in whenEnded { work() }
     }
 
@@ -305,6 +388,7 @@ package final class EpollLoop: EventLoop, @unchecked Sendable {
         handle.slot = slot
         handle.events = events
         handles[Int(slot)] = handle
+        if handle.isUrgent { urgentSlots.append(slot) }
         return 0
     }
 
@@ -325,6 +409,7 @@ package final class EpollLoop: EventLoop, @unchecked Sendable {
         vencejo_epoll_remove(epoll, descriptor)
         handle.descriptor = -1
         slotsLeft.append(handle.slot)
+        if handle.isUrgent { urgentSlots.removeAll { $0 == handle.slot } }
         handles[Int(handle.slot)] = nil
         return descriptor
     }

@@ -19,6 +19,8 @@ package struct StreamSettings: Sendable {
     /// Uses BBR if the kernel allows it. CUBIC takes every lost packet for congestion, and so leaves most of a long,
     /// lossy link unused.
     package var toleratesLoss = false
+    /// The stream is read in every turn of its loop, even behind a crowd of others. Only a few streams can be urgent.
+    package var isUrgent = false
 
     /// After this many seconds of silence, the kernel probes whether the peer is still there, up to three times. 0
     /// disables this. Without it, neither end would notice that a load balancer has dropped an idle connection.

@@ -170,6 +170,7 @@ package final class Mesh: @unchecked Sendable {
         stream.notSentLowWater = settings.notSentLowWater
         stream.highWater = settings.bulkAhead
         stream.lowWater = settings.bulkAhead / 2
+        stream.isUrgent = true
         return stream
     }
 
