@@ -35,6 +35,7 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
     private var waiting: [(token: RequestToken, room: RoomName, options: SubscribeOptions)] = []
     var nextError: RequestError?
     var nextOutcome: PublishOutcome?
+    var onSubscribe: () -> Void = {}
     /// False after a reload has made all rooms best-effort.
     var storesRooms = true
     var priorities: [String: RoomPriority] = [:]
@@ -153,6 +154,7 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
     }
 
     func subscribe(_ token: RequestToken, room: RoomName, options: SubscribeOptions) {
+        onSubscribe()
         if let error = nextError {
             nextError = nil
             return directives.append(.subscribed(token, room, .failure(error)))

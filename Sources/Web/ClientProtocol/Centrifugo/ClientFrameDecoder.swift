@@ -53,9 +53,15 @@ package struct ClientFrameDecoder {
     package func mayMention(_ text: ArraySlice<UInt8>) -> Bool {
         let rest = frame.dropFirst(position)
         guard let first = text.first else { return true }
-        // With escapes, JSON has many spellings of a text.
-        return rest.indices.contains {
-            rest[$0] == UInt8(ascii: "\\") || rest[$0] == first && rest[$0...].starts(with: text)
+        let escape = UInt8(ascii: "\\")
+        return rest.withUnsafeBytes { bytes in
+            var place = 0
+            while place < bytes.count {
+                // With escapes, JSON has many spellings of a text.
+                if bytes[place] == escape || bytes[place] == first && bytes[place...].starts(with: text) { return true }
+                place += 1
+            }
+            return false
         }
     }
 

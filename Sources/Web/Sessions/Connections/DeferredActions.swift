@@ -1,10 +1,15 @@
 import ClientProtocol
+import DequeModule
 import Primitives
 
 /// Sessions to close or resume once the current event has been handled. Doing either immediately would reenter code
 /// that is still working on the session's queue or input.
 final class DeferredActions {
-    private var resumable: [ClientSession] = []
+    /// A crowd whose commands have waited for the same owner is resumed over several ticks.
+    private static let timePerTick = Interval.milliseconds(20)
+
+    private var resumable: Deque<ClientSession> = []
+    private var timeSpent = Interval.zero
     private var yielding: [ClientSession] = []
     private var closing: [(session: ClientSession, disconnect: Disconnect)] = []
 
@@ -17,6 +22,7 @@ final class DeferredActions {
     func resumeAtNextTick(_ session: ClientSession) { yielding.append(session) }
 
     func tick() {
+        timeSpent = .zero
         guard !yielding.isEmpty else { return }
         resumable += yielding
         yielding = []
@@ -31,9 +37,12 @@ final class DeferredActions {
     }
 
     func runResumes() {
-        guard !resumable.isEmpty else { return }
-        var waiting: [ClientSession] = []
-        swap(&waiting, &resumable)
-        for session in waiting { session.resume() }
+        guard let loop = resumable.first?.edge.context.loop else { return }
+        let (start, before) = (loop.now, timeSpent)
+        for _ in 0..<resumable.count {
+            guard timeSpent < DeferredActions.timePerTick, let session = resumable.popFirst() else { return }
+            session.resume()
+            timeSpent = before + (loop.now - start)
+        }
     }
 }
