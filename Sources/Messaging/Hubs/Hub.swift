@@ -66,6 +66,7 @@ package final class Hub {
     private let starts: StartPositions
     private let stranded: StrandedSessions
     private let subscribes: SubscribeRequests
+    private let queue: SubscribeQueue
     private let registrations: RoomRegistrations
     private let classChanges: DeliveryClassChanges
     private var caughtUpAt = Instant.zero
@@ -120,6 +121,7 @@ package final class Hub {
             departures: departures,
             stranded: stranded
         )
+        queue = SubscribeQueue(context: context, registry: registry, budget: budget, subscribes: subscribes)
         registrations = RoomRegistrations(
             context: context,
             registry: registry,
@@ -196,6 +198,7 @@ package final class Hub {
     /// Fails subscriptions that have waited too long for an owner, and retries failed reads. Call it about every 10 ms.
     package func tick() {
         budget.renewForTick()
+        queue.tick()
         budget.resume()
         counts.flush()
         context.renewals.expire(at: context.now)
@@ -253,7 +256,10 @@ package final class Hub {
             for publication in publications { context.emit(.patternMessage(room, publication)) }
         case .registered(let room, let head, let live, let former):
             registrations.confirm(room, head: head, isLive: live, formerEpochs: former)
-        case .listening(let room, let head): registrations.confirmListening(room, head: head)
+            queue.proceed()
+        case .listening(let room, let head):
+            registrations.confirmListening(room, head: head)
+            queue.proceed()
         case .fetched(let token, let room, .success(let reply)) where acceptsOperations && !reply.publications.isEmpty:
             // Later messages may overtake such a page, as they do on the links between nodes.
             budget.perform(.replies) { [unowned self] _ in
@@ -266,7 +272,9 @@ package final class Hub {
         case .roomReset(let room, let change): registrations.restart(room, change)
         case .stored(let room, let last): classChanges.recover(room, upTo: last)
         case .outage(let lost, let found): stranded.note(lost: lost, found: found)
-        case .counted(let token): if !subscribes.startCounted(number: token) { patterns.confirm(token) }
+        case .standing(let partition, let isServed): starts.note(partition, isServed: isServed)
+        case .counted(let token):
+            if subscribes.startCounted(number: token) { queue.proceed() } else { patterns.confirm(token) }
         case .cursorsSaved(let token): acknowledgements.noteSaved(token)
         case .channelReply(let token, let partition, let result):
             if !pages.receive(result, number: token) { channelQueries.receive(result, from: partition, number: token) }
@@ -282,7 +290,8 @@ package final class Hub {
             reply.lineage.mark(&reply.publications)
             result = .success(reply)
         }
-        if catchUp.receive(result, number: number) || starts.receive(result, number: number) { return }
+        if catchUp.receive(result, number: number) { return }
+        if starts.receive(result, number: number) { return queue.proceed() }
         if !classChanges.receive(result, number: number) { historyQueries.receive(result, of: room, number: number) }
     }
 
@@ -340,7 +349,7 @@ package final class Hub {
             return context.emit(.subscribed(token, room, .failure(writeRefusal)))
         }
         if options.watchesStream { delivery.watchStream(of: room, for: token.session) }
-        subscribes.subscribe(token, to: room, options: options)
+        queue.subscribe(token, to: room, options: options)
     }
 
     /// Returns false if the session was not subscribed.
@@ -348,7 +357,9 @@ package final class Hub {
     package func unsubscribe(_ session: SessionID, room name: RoomName) -> Bool {
         delivery.unwatchStream(of: name, for: session)
         context.renewals.remove(session, in: name)
-        guard let room = registry.subscription(of: session, to: name)?.room else { return false }
+        guard let room = registry.subscription(of: session, to: name)?.room else {
+            return queue.withdraw(session, from: name)
+        }
         departures.remove(session.slot, from: room)
         return true
     }

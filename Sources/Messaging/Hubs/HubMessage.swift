@@ -23,6 +23,8 @@ package enum HubMessage: Sendable {
     case stored(RoomName, last: Position)
     /// During an `Outage`: the node cannot serve the partitions in `lost`. That no longer holds for those in `found`.
     case outage(lost: Set<PartitionID>, found: Set<PartitionID>)
+    /// Whether the partition has an owner, or has only just lost it. Until the first such message, it has none.
+    case standing(PartitionID, isServed: Bool)
     case counted(token: UInt64)
     case cursorsSaved(token: UInt64)
     indirect case channelReply(token: UInt64, PartitionID, Result<ChannelReply, RequestError>)

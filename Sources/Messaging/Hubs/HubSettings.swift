@@ -24,14 +24,18 @@ package struct HubSettings: Sendable {
     package var maxPatterns = 1000
     /// The maximum number of messages in one reply.
     package var historyLimit = 1000
-    /// The units of each share of the shard's `WorkBudget`.
+    /// The units of each share of the shard's `WorkBudget`, and how many subscribes may wait for owners at once.
     package var workLimit = 1024
+    /// How many subscribes may wait for their turn.
+    package var queuedSubscribes = 262_144
     /// The queueing delay above which load is shed. Zero disables shedding.
     package var overloadDelay = Interval.zero
     package var requestTimeout = Interval.seconds(10)
-    /// The timeout for a realtime client's subscribe. It is longer than a failover, but below 5 s, after which SDKs
-    /// drop the whole connection.
+    /// How long a realtime client's subscribe waits for an owner. It is longer than a failover.
     package var subscribeTimeout = Interval.seconds(2)
+    /// How long it may take together with the wait for its turn. SDKs drop the whole connection after 5 s, of which the
+    /// connect command before it may have taken one.
+    package var queuedTimeout = Interval.milliseconds(3600)
     /// In an `Outage`, clients that cannot resume by position are asked to reconnect too.
     package var movesAllWhenCutOff = false
 

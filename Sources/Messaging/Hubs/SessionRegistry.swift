@@ -1,3 +1,4 @@
+import DequeModule
 import Primitives
 import Rooms
 
@@ -15,7 +16,7 @@ final class SessionRegistry {
     private var freeRooms: [HubRoomID] = []
     private var ids: [RoomName: HubRoomID] = [:]
     /// Rooms that may have subscriptions which wait or are behind, so that a tick need not look at all rooms.
-    private var tickList: [HubRoomID] = []
+    private var tickList: Deque<HubRoomID> = []
     /// Subscriptions that start in the next turn, because their rooms have a pending broadcast.
     private var deferred: [PendingSubscribe] = []
     private var turn: UInt64 = 1
@@ -25,6 +26,7 @@ final class SessionRegistry {
     var changedRooms: [RoomName]?
 
     private static let searchMax = 32
+    private static let roomsPerTick = 2048
 
     init(nodeSubscriptions: (any BoundedCount)?) { subscriptions = ShardCount(partOf: nodeSubscriptions) }
 
@@ -293,13 +295,16 @@ final class SessionRegistry {
     /// The slots of all rooms. A free slot has no subscribers.
     var roomSlots: Range<HubRoomID> { 0..<HubRoomID(rooms.count) }
 
-    /// Returns the rooms with subscriptions that wait or are behind.
+    /// Returns the rooms with subscriptions that wait or are behind. If there are very many, they take turns.
     func roomsNeedingTick() -> [HubRoomID] {
-        for id in tickList {
+        var due: [HubRoomID] = []
+        for _ in 0..<min(tickList.count, Self.roomsPerTick) {
+            let id = tickList.removeFirst()
             rooms[Int(id)].needsTick = !rooms[Int(id)].waiting.isEmpty || !rooms[Int(id)].behind.isEmpty
+            if rooms[Int(id)].needsTick { due.append(id) }
         }
-        tickList = tickList.filter { rooms[Int($0)].needsTick }
-        return tickList
+        tickList.append(contentsOf: due)
+        return due
     }
 
     private func scheduleTick(_ room: HubRoomID) {
@@ -314,6 +319,10 @@ final class SessionRegistry {
     func wait(_ request: PendingSubscribe) {
         rooms[Int(request.room)].waiting.append(request)
         scheduleTick(request.room)
+    }
+
+    func hasOverdueWaiter(in room: HubRoomID, at now: Instant) -> Bool {
+        rooms[Int(room)].waiting.contains { $0.options.deadline <= now }
     }
 
     func takeWaiting(in room: HubRoomID) -> [PendingSubscribe] {

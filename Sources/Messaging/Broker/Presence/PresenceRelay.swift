@@ -25,6 +25,8 @@ final class PresenceRelay {
     /// The number of members and watched rooms.
     private var size = 0
     private var questions = PresenceQuestions()
+    /// Until then, a question that runs out of time has waited behind others, and not for an owner that has stopped.
+    private var answeringUntil = Instant.zero
 
     /// The owner's last call.
     private var call: UInt64?
@@ -119,7 +121,7 @@ final class PresenceRelay {
     func degraded() { notify(questions.takeOverdue(at: .distantFuture), .failure(.noQuorum)) }
 
     func tick() {
-        notify(questions.takeOverdue(at: context.now), .failure(.timeout))
+        notify(questions.takeOverdue(at: context.now), .failure(context.now < answeringUntil ? .busy : .timeout))
         // If the owner cannot keep up with the changes, it is told all members again, which is shorter.
         if feed?.count ?? 0 > context.settings.presenceQueueMax + 2 * size { hangUp() }
         flush(isTick: true)
@@ -207,6 +209,7 @@ final class PresenceRelay {
                 // A page must not follow changes that are newer than it.
                 reportChanges()
                 notify(questions.answer(token), .success(page))
+                answeringUntil = context.now + context.settings.presenceGrace
             }
         }
         reportChanges()

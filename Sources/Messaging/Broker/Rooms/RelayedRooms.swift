@@ -59,8 +59,10 @@ final class RelayedRooms {
     /// The rooms' names in order of registration, so that loops over the rooms are deterministic. Names of removed
     /// rooms stay until they are half of the list, so that a mass disconnect takes linear time.
     private var order: [RoomName] = []
-    /// True if some room may be waiting for `registerWanted`.
-    private(set) var hasWanted = false
+    /// The rooms that may be waiting for `registerWanted`. Those that wait for an owner are not listed.
+    private var wanted: [RoomName] = []
+
+    var hasWanted: Bool { !wanted.isEmpty }
 
     init(_ relay: RoomRelay) {
         self.relay = relay
@@ -73,7 +75,7 @@ final class RelayedRooms {
 
     func ownerLost() {
         for name in order { rooms[name]?.state = .wanted }
-        hasWanted = true
+        wanted = []
     }
 
     /// Called when the partition has had no reachable owner for a while (`Relay.isDegraded`). Lets waiting
@@ -114,7 +116,7 @@ final class RelayedRooms {
         if rooms[name]?.positions == .unneeded {
             rooms[name]?.positions = .requested
             if case .registering(let token) = rooms[name]?.state { relay.cancelRegistration(token) }
-            want(name)
+            rooms[name]?.state = .wanted
         }
         join(name, hub: hub, count: count, needsPosition: needsPosition)
     }
@@ -129,7 +131,6 @@ final class RelayedRooms {
         guard rooms[name] == nil else { return }
         rooms[name] = Room(isStored: isStored(name))
         order.append(name)
-        hasWanted = true
     }
 
     private func join(_ name: RoomName, hub: Int, count: Int32, needsPosition: Bool) {
@@ -191,17 +192,12 @@ final class RelayedRooms {
     /// Registers the room again at the next tick.
     private func want(_ name: RoomName) {
         rooms[name]?.state = .wanted
-        hasWanted = true
+        wanted.append(name)
     }
 
     /// Registers the rooms in the state `.wanted`. The relay calls this at its tick, while there is an owner.
     func registerWanted() {
-        guard hasWanted else { return }
-        hasWanted = false
-        for name in order where rooms[name]?.state == .wanted {
-            register(name)
-            if rooms[name]?.state == .wanted { hasWanted = true }
-        }
+        for name in exchange(&wanted, with: []) where rooms[name]?.state == .wanted { register(name) }
     }
 
     /// Tells the waiting hubs that the room is registered, and at which epoch and offset it continues.

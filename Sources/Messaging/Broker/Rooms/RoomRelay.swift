@@ -55,6 +55,8 @@ final class RoomRelay: Relay {
     private var isSendingQueued = false
     private var patterns = NodePatterns()
     private var lastPublish: Instant
+    /// What the hubs were last told. See `HubMessage.standing`.
+    private var isServed = false
     private(set) var cursors: CursorRelay!
     /// Nil until a hub or the owner needs it.
     private var presence: PresenceRelay?
@@ -151,21 +153,29 @@ final class RoomRelay: Relay {
 
     override func tick() {
         super.tick()
+        reportStanding()
         presence?.tick()
         if !fetchQueue.isEmpty {
             failQueuedFetches(.timeout, after: context.settings.requestTimeout)
             sendQueuedFetches()
         }
         guard !requests.isEmpty || rooms.hasWanted || !cursors.isEmpty || lifecycle != nil else { return }
+        let tokens = requests.tokensNeedingCare(staleAfter: context.settings.resendAfter, at: now)
         if owner != nil {
             if lifecycle != nil { feedLifecycle() }
-            retryStaleRequests()
+            retryStaleRequests(among: tokens)
             rooms.registerWanted()
-            for token in requests.tokens where !requests.isSent(token) { send(request: token) }
+            for token in tokens where !requests.isSent(token) { send(request: token) }
             cursors.sendIfDue()
         }
         requests.postpone(until: now + context.settings.requestTimeout)
-        for token in requests.tokens where requests.isOverdue(token, at: now) { fail(token, .timeout) }
+        for token in tokens where requests.isOverdue(token, at: now) { fail(token, .timeout) }
+    }
+
+    private func reportStanding() {
+        let isServedNow = owner == nil ? isServed && !isDegraded : !isOwnerSilent
+        guard exchange(&isServed, with: isServedNow) != isServedNow else { return }
+        for hub in 0..<context.settings.shards { context.notify(.standing(partition, isServed: isServed), to: hub) }
     }
 
     override var hasUnsaved: Bool { super.hasUnsaved || !cursors.isEmpty || lifecycle?.hasUnsaved == true }
@@ -408,11 +418,10 @@ final class RoomRelay: Relay {
     }
 
     /// Repeats requests that may have been lost with the owner's former term, or on the link.
-    private func retryStaleRequests() {
+    private func retryStaleRequests(among tokens: [UInt64]) {
         var hasTimedOut = false
         defer { if hasTimedOut { dropUnwantedMessages() } }
-        for token in requests.tokens
-        where requests.isStale(token, after: context.settings.resendAfter, at: now) {
+        for token in tokens where requests.isStale(token, after: context.settings.resendAfter, at: now) {
             switch requests[token] {
             case .registration(let request)?:
                 requests.remove(token)

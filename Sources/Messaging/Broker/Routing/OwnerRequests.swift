@@ -49,6 +49,15 @@ struct OwnerRequests<Question> {
         }
     }
 
+    /// The requests that are unsent, stale or overdue, oldest first. Usually there are none, however many are waiting.
+    func tokensNeedingCare(staleAfter timeout: Interval, at now: Instant) -> [UInt64] {
+        var found: [UInt64] = []
+        for (token, row) in rows where row.deadline <= now || row.sentAt.map({ now - $0 > timeout }) ?? true {
+            found.append(token)
+        }
+        return found.sorted()
+    }
+
     func isSent(_ token: UInt64) -> Bool { rows[token]?.sentAt != nil }
     /// The request was sent more than `timeout` ago and is not answered.
     func isStale(_ token: UInt64, after timeout: Interval, at now: Instant) -> Bool {

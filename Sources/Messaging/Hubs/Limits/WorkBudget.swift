@@ -18,6 +18,8 @@ package final class WorkBudget {
         case replies
         /// Closed connections leave their rooms.
         case departures
+        /// Subscribes that have waited for their turn.
+        case subscribes
     }
 
     /// Receives the units that are left, at least 1, and returns how many it has used.
@@ -25,7 +27,7 @@ package final class WorkBudget {
 
     /// Clients wait for these, so they are renewed in every turn. The others are only renewed with a tick, which leaves
     /// the time between two ticks to clients.
-    private static let urgent: [Share] = [.applying, .replies, .departures]
+    private static let urgent: [Share] = [.applying, .replies, .departures, .subscribes]
 
     private let limit: Int
     /// By share.

@@ -73,6 +73,8 @@ final class StartPositions {
     private var inFlight: [UInt64: (request: PendingSubscribe, serial: UInt32, step: Step)] = [:]
     /// Subscriptions whose cursors were not stored yet when they were read back. They are retried on the next tick.
     private var unstored: [(request: PendingSubscribe, serial: UInt32, start: Start)] = []
+    /// A subscribe that times out in one of these partitions has not lacked a quorum.
+    private var served: Set<PartitionID> = []
 
     init(
         context: HubContext,
@@ -287,6 +289,11 @@ final class StartPositions {
 
     // MARK: Retries
 
+    /// See `HubMessage.standing`.
+    func note(_ partition: PartitionID, isServed: Bool) {
+        if isServed { served.insert(partition) } else { served.remove(partition) }
+    }
+
     func retryUnstoredCursors() {
         guard !unstored.isEmpty else { return }
         let waiting = unstored
@@ -296,7 +303,7 @@ final class StartPositions {
             if context.now < request.options.deadline {
                 storeCursor(for: request, row: row, at: start)
             } else {
-                retryOrFail(request, with: .noQuorum)
+                retryOrFail(request, with: .timeout)
             }
         }
     }
@@ -304,8 +311,9 @@ final class StartPositions {
     /// The room's owner has not answered. A subscription without a timeout is retried on the next tick; others fail.
     func retryOrFail(_ request: PendingSubscribe, with error: RequestError) {
         guard request.options.timeout != .endless else { return registry.wait(request) }
+        guard error == .timeout else { return departures.refuse(request, with: error) }
         // Whatever the owner has done, the client is not in the room. So a timeout becomes a definite error.
-        departures.refuse(request, with: error == .timeout ? .noQuorum : error)
+        departures.refuse(request, with: served.contains(registry[request.room].partition) ? .busy : .noQuorum)
     }
 
     /// Abandons all steps in a room whose history has restarted. Their subscriptions wait for its new live position.

@@ -34,10 +34,10 @@ package struct SubscribeOptions: Sendable {
     package var watchesStream = false
     /// Where the session's former subscription continues, if the server has asked the client to renew it.
     var renewed: EpochChange?
-    /// The deadline that follows from `timeout`.
+    /// The deadline that follows from `timeout`, and from how long the request has waited for its turn.
     var deadline = Instant.distantFuture
 
-    package enum Timeout: Sendable {
+    package enum Timeout: Int, CaseIterable, Sendable {
         /// `HubSettings.subscribeTimeout`.
         case brief
         /// `HubSettings.requestTimeout`.

@@ -122,11 +122,13 @@ final class SubscribeRequests {
     private func admit(_ request: PendingSubscribe) {
         var request = request
         request.options.takesOver = false
-        switch request.options.timeout {
-        case .brief: request.options.deadline = context.now + context.settings.subscribeTimeout
-        case .usual: request.options.deadline = context.requestDeadline
-        case .endless: request.options.deadline = .distantFuture
-        }
+        let deadline: Instant =
+            switch request.options.timeout {
+            case .brief: context.now + context.settings.subscribeTimeout
+            case .usual: context.requestDeadline
+            case .endless: .distantFuture
+            }
+        request.options.deadline = min(request.options.deadline, deadline)
         start(request)
     }
 
@@ -183,9 +185,10 @@ final class SubscribeRequests {
 
     /// Fails the subscriptions that have waited too long for an owner, and retries the others.
     func retryWaiting(in room: HubRoomID) {
+        guard registry[room].isLive || registry.hasOverdueWaiter(in: room, at: context.now) else { return }
         for request in registry.takeWaiting(in: room) {
             if request.options.deadline <= context.now {
-                starts.retryOrFail(request, with: .noQuorum)
+                starts.retryOrFail(request, with: .timeout)
             } else if registry[room].isLive {
                 start(request)
             } else {

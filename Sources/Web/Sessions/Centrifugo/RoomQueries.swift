@@ -150,8 +150,9 @@ final class RoomQueries: CommandHandler {
     }
 
     func tableWasRead(_ number: UInt64, _ result: Result<ChannelReply, RequestError>) {
-        // The error for a timeout says that the outcome is unknown, which makes no sense for a read.
-        let result = result.mapError { ($0 == .timeout ? RequestError.noQuorum : $0).clientError }
+        // The error for a timeout says that the outcome is unknown, which makes no sense for a read. Without an owner,
+        // the read would have failed earlier.
+        let result = result.mapError { ($0 == .timeout ? RequestError.busy : $0).clientError }
         guard let (query, found) = finish(number, result) else { return }
         guard case .table(let page) = found else { return reply(query.id, .internalError) }
         let rows = edge.pages.result(page, of: .keys, as: format)
