@@ -208,7 +208,7 @@ import Testing
         let members = replica().membership
         for voter in members.voters { _ = tally.record(.doubtful, from: voter) }
         let before = tally.result(in: members, excused: [])
-        tally.ruleOutUnanimity()
+        tally.distrust(members.voters[1])
         #expect(ticks == 5 && [before, tally.result(in: members, excused: [])] == [.won, .pending])
     }
 }
