@@ -108,17 +108,17 @@ import Testing
 
     @Test("keys that expire make no difference, even if the target's clock is ahead, but a missing one does")
     func expiry() throws {
-        let script = "SET soon v PX 5000;HSET h a 1;HPEXPIRE h 5000 FIELDS 1 a;" + numbered(1500, "PX 900000")
+        let script = "SET soon v PX 5000;HSET h a 1;HPEXPIRE h 5000 FIELDS 1 a;" + numbered(1100, "PX 900000")
         let (source, target) = (Server(script), Server(script))
         target.keys.now += 6000
         source.stale = 7
         let equal = try compare(source.side, target.side)
         #expect(equal.differences.isEmpty && equal.unchecked.isEmpty)
         let sampled = Set(try source.side.sample(0, count: Comparison.sampleSize))
-        let other = try #require((0..<1500).map { "k\($0)" }.first { !sampled.contains(Array($0.utf8)) })
+        let other = try #require((0..<1100).map { "k\($0)" }.first { !sampled.contains(Array($0.utf8)) })
         target.run("DEL \(other)")
         #expect(named(try compare(source.side, target.side)) == ["missing 0 \(other)"])
-        target.run("SET \(other) v")
+        target.run("SET \(other) v PX 900000")
         #expect(named(try compare(source.side, target.side)) == ["deadline 0 \(other)"])
     }
 

@@ -189,16 +189,26 @@ package struct Comparison {
         let isEqual = old.keys == new.keys && old.expiring == new.expiring
         guard !isEqual || old.keys <= Comparison.fewNames else { return }
         let isCertain = try old.lasting != new.lasting && lastingKeysDiffer(database, from: old)
+        // A search for missing names would not find a key that expires on one side only.
+        let withDeadlines = old.lasting != new.lasting || old.keys <= Comparison.fewNames
+        let limit = isCertain ? .max : Comparison.namesMax
         var isComplete = false
         try attempt("the names of keys") { comparison in
             let (source, target) = (comparison.source, comparison.target)
-            let hasAllOfSource = try comparison.lookUp(source, in: target, database, isCertain: isCertain)
-            isComplete = try comparison.lookUp(target, in: source, database, isCertain: isCertain) && hasAllOfSource
+            let hasAllOfSource = try comparison.lookUp(
+                source,
+                in: target,
+                database,
+                limit,
+                withDeadlines: withDeadlines
+            )
+            isComplete =
+                try comparison.lookUp(target, in: source, database, limit, withDeadlines: false) && hasAllOfSource
         }
-        guard !hasEnough, !result.differences.contains(where: { $0.database == database }) else { return }
+        guard !isComplete, !hasEnough, !result.differences.contains(where: { $0.database == database }) else { return }
         if isCertain {
             result.differences.append(.init(kind: .count, database: database, key: nil))
-        } else if !isEqual, !isComplete {
+        } else if !isEqual {
             skip("whether keys that expired or changed meanwhile explain the different counts of database \(database)")
         }
     }
@@ -215,28 +225,33 @@ package struct Comparison {
         return true
     }
 
-    /// Compares the keys of `side` that `other` lacks. Returns whether it has seen them all.
+    /// Compares those of the first `limit` keys of `side` that `other` lacks. Returns whether it has seen all keys.
     ///
-    /// - Parameter isCertain: the sides are known to differ. The search then has no limit, and also finds keys that
-    ///   expire on one side only.
-    private mutating func lookUp(_ side: any ComparedSide, in other: any ComparedSide, _ database: Int, isCertain: Bool)
-        throws -> Bool
-    {
+    /// - Parameter withDeadlines: also compare the keys whose deadlines differ.
+    private mutating func lookUp(
+        _ side: any ComparedSide,
+        in other: any ComparedSide,
+        _ database: Int,
+        _ limit: Int,
+        withDeadlines: Bool
+    ) throws -> Bool {
         guard other.knowsAllKeys, !hasEnough else { return false }
         var seen = 0
         let isAtEnd = try side.scan(database) { keys in
             try step()
             let theirs = try other.read(keys, in: database, withValues: false)
-            let ours = isCertain ? try side.read(keys, in: database, withValues: false) : theirs
-            var rest = keys.indices
-                .filter { theirs[$0] == nil || (theirs[$0]?.deadline == nil) != (ours[$0]?.deadline == nil) }
-                .map { keys[$0] }[...]
+            let ours = withDeadlines ? try side.read(keys, in: database, withValues: false) : theirs
+            let isExact = source.hasExactDeadlines
+            var rest = keys.indices.filter { row in
+                let (one, other) = (ours[row]?.deadline, theirs[row]?.deadline)
+                return theirs[row] == nil || (isExact ? one != other : (one == nil) != (other == nil))
+            }.map { keys[$0] }[...]
             while !rest.isEmpty, !hasEnough {
                 _ = try compare(Array(rest.prefix(Comparison.batchSize)), in: database)
                 rest = rest.dropFirst(Comparison.batchSize)
             }
             seen += keys.count
-            return !hasEnough && (isCertain || seen < Comparison.namesMax)
+            return !hasEnough && seen < limit
         }
         return isAtEnd && side.knowsAllKeys
     }

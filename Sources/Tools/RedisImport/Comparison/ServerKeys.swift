@@ -45,7 +45,9 @@ package final class ServerKeys: ComparedSide {
             let text = try require([ServerKeys.words("INFO", "keyspace")], of: server, in: 0)[0].text ?? ""
             counts.merge(KeyCounts.parse(text), uniquingKeysWith: +)
         }
-        counts[0]?.keys -= try read(hidden, in: 0, withValues: false).count { $0 != nil }
+        for key in hidden {
+            counts[0]?.keys -= Int(try require([[Array("EXISTS".utf8), key]], of: owner(key), in: 0)[0].number ?? 0)
+        }
         return counts.filter { $0.value.keys > 0 }
     }
 
