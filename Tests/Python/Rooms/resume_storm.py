@@ -4,7 +4,7 @@ Usage: resume_storm.py VENCEJO CLIENTS ROOMS [MEMBERS]
 
 Each client is in ROOMS rooms: its own, one with everybody, and groups of MEMBERS (20). It has missed one message in
 each. The nodes have the shipped settings. Like centrifuge-js, a client sends all its subscribes together with the
-connect command, repeats one after a temporary error, and reconnects if a reply takes five seconds.
+connect command, repeats one with a backoff after a temporary error, and reconnects if a reply takes five seconds.
 
 The clients are bare sockets on one thread, so that the processors are left to the nodes.
 """
@@ -90,7 +90,7 @@ class Crowd:
         client.socket = socket.socket(type=socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
         client.socket.connect_ex((self.host, client.port))
         client.unsent, client.unread, client.is_upgraded, client.messages = UPGRADE, b"", False, 0
-        client.wanted, client.asked = set(range(len(client.rooms))), {}
+        client.wanted, client.asked, client.refusals = set(range(len(client.rooms))), {}, Counter()
         self.open[client.socket.fileno()] = client
         self.poll.register(client.socket, select.EPOLLOUT)
 
@@ -157,7 +157,9 @@ class Crowd:
             else:
                 self.epochs[client.rooms[row]] = EPOCH.search(fields)[1]
         if refused:
-            self.later(random.uniform(0.5, 1), self.repeat, client, refused)
+            attempts = min(client.refusals[row] for row in refused)
+            client.refusals.update(refused)
+            self.later(0.5 + random.uniform(0, min(20, 0.5 * 2**attempts)), self.repeat, client, refused)
         wanted = self.missed * len(client.rooms)
         assert client.messages <= wanted, "a message has arrived twice"
         if not client.wanted and client.messages == wanted:
@@ -228,7 +230,7 @@ def storm(starter, count, rooms, members=20):
     halt(starter.nodes[0])
     for client in clients:
         client.socket.close()
-    crowd = Crowd(starter.host, clients, missed=1).run(120)
+    crowd = Crowd(starter.host, clients, missed=1).run(180)
     print(
         f"{count} clients with {rooms} rooms each ({len(epochs)} rooms) resumed in {time.monotonic() - began:.1f} s;",
         f"slowest reply {crowd.slowest:.1f} s; processor time {processor_time(survivors) - spent:.1f} s in the nodes",

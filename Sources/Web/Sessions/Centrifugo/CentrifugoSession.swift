@@ -65,6 +65,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
     /// The unread commands of a frame.
     private struct Frame {
         var decoder: ClientFrameDecoder
+        let receivedAt: Instant
         /// Set if the frame is larger than one command may be.
         var lease: LargeInputs.Lease?
     }
@@ -78,6 +79,9 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
     private static let connectsMax: UInt8 = 3
     /// How many commands of a large frame are handled before the shard's other work gets its turn.
     private static let commandsPerTick = 256
+    /// A shard that is behind refuses the subscribes that have waited for this long. If it served them too late, SDKs
+    /// would drop their connections, and begin again with all their rooms.
+    private static let longestWait = Interval.seconds(2)
 
     private var connects: UInt8 = 0
     private let randomID: (high: UInt64, low: UInt64)
@@ -186,7 +190,8 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
 
     override func receive(_ payload: [UInt8], isBinary: Bool) {
         guard isBinary == (format == .protobuf) else { return close(.inappropriateProtocol) }
-        var frame = Frame(decoder: ClientFrameDecoder(payload[...], format: format, limits: edge.protocolLimits))
+        let decoder = ClientFrameDecoder(payload[...], format: format, limits: edge.protocolLimits)
+        var frame = Frame(decoder: decoder, receivedAt: edge.now)
         let excess = payload.count - edge.configuration.maxSize
         guard excess <= 0 || edge.largeInputs.cover(excess, of: connection, by: &frame.lease) else {
             return close(.largeInput)
@@ -223,6 +228,11 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         if case .invalid(let error) = command.method { return reply(id, error) }
         if case .refused = state { return }
         guard case .connected = state else { return close(.badRequest) }
+        if case .subscribe = command.method, edge.deferred.isBehind,
+            edge.now - rest.receivedAt > CentrifugoSession.longestWait
+        {
+            return reply(id, RequestError.busy.clientError)
+        }
         guard gate.isWaiting, let channel = command.channel else { return run(command) }
         gate.inOrder(RoomName(channel)) { [self] in run(command) }
     }

@@ -10,6 +10,8 @@ final class DeferredActions {
 
     private var resumable: Deque<ClientSession> = []
     private var timeSpent = Interval.zero
+    /// The time between the last two ticks was not enough for the sessions that were resumed.
+    private(set) var isBehind = false
     private var yielding: [ClientSession] = []
     private var closing: [(session: ClientSession, disconnect: Disconnect)] = []
 
@@ -22,6 +24,7 @@ final class DeferredActions {
     func resumeAtNextTick(_ session: ClientSession) { yielding.append(session) }
 
     func tick() {
+        isBehind = timeSpent >= DeferredActions.timePerTick
         timeSpent = .zero
         guard !yielding.isEmpty else { return }
         resumable += yielding
