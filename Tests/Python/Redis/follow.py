@@ -359,6 +359,7 @@ def boundary_streams(starter):
     export.finish()
     compare(starter)
     assert target("XREVRANGE", 16378, "+", "-") == node("XREVRANGE", 16378, "+", "-")
+    assert "would crash on the stream" in starter.run("vencejo", "export", "file.rdb")
     target("DEL", RECORD)
     node("FLUSHALL")
     starter.run("vencejo", "import", f"redis://{starter.host}:{TARGET_PORT}", "--until-idle", "1")
