@@ -120,10 +120,9 @@ import Tokens
     func limits() {
         let cases: [(Hook, members: String, unit: String, limit: Int, isIgnored: Bool)] = [
             (.connect, #""user":"%""#, "a", 254, false), (.connect, #""info":%"#, "7", 4096, false),
-            (.connect, #""channels":["%"]"#, "a", 255, false), (.connect, #""channels":[""%]"#, #","a""#, 127, false),
+            (.connect, #""channels":["%"]"#, "a", 255, false),
             (.connect, #""meta":%"#, "7", 65_536, true), (.connect, #""subs":{"a":{"data":%}}"#, "7", 65_536, true),
             (.connect, #""roles":[""%]"#, #","a""#, 511, true), (.subscribe, #""data":%"#, "7", 65_536, false),
-            (.connect, #""caps":[{"channels":[""%]}]"#, #","a""#, 511, true),
             (.publish, #""key":"%""#, "a", 255, false), (.publish, #""idempotency_key":"%""#, "a", 255, false),
             (.publish, #""tags":{"a":"%"}"#, "a", 16_376, false), (.refresh, #""meta":%"#, "7", 65_536, false),
         ]

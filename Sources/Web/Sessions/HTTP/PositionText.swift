@@ -5,11 +5,20 @@ import Rooms
 enum PositionText {
     private static let digits = 16
 
+    /// Allocates nothing, because the id of each event of `/sse` has the positions of all its rooms.
     static func append(_ position: Position, to out: inout [UInt8]) {
-        func append(_ number: UInt64, radix: Int) {
-            let text = String(number, radix: radix).utf8
-            out += repeatElement(UInt8(ascii: "0"), count: max(0, digits - text.count))
-            out += text
+        func append(_ number: UInt64, radix: UInt64) {
+            // The largest offsets have 20 digits.
+            withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 20) { text in
+                var (rest, start) = (number, text.count)
+                while rest > 0 || text.count - start < digits {
+                    let digit = UInt8(truncatingIfNeeded: rest % radix)
+                    start -= 1
+                    text[start] = digit + (digit < 10 ? UInt8(ascii: "0") : UInt8(ascii: "a") - 10)
+                    rest /= radix
+                }
+                out.append(contentsOf: UnsafeBufferPointer(rebasing: text[start...]))
+            }
         }
         append(position.epoch, radix: 16)
         out.append(UInt8(ascii: "_"))

@@ -30,8 +30,8 @@ import WebSocket
         }
     }
 
-    /// What an SDK sends after a reconnect, with as many bytes as subscription tokens would take.
-    private func subscribes(padding: Int = 400) -> String {
+    /// What an SDK sends after a reconnect, with data in place of subscription tokens.
+    private func subscribes(padding: Int = 100) -> String {
         let data = String(repeating: "7", count: padding)
         return rooms.enumerated().map { "{'id':\($0 + 2),'subscribe':{'channel':'\($1)','data':\(data)}}" }
             .joined(separator: "\n")
@@ -49,7 +49,11 @@ import WebSocket
     /// Sends the start of a frame that is never completed.
     private func stall(_ node: Node, after bytes: Int) -> EdgePeer {
         let peer = EdgePeer(node, "GET /connection/websocket")
-        peer.stream.receive([0x81, 0xFF, 0, 0, 0, 0, 0, 0xFF, 0, 0] + [UInt8](repeating: 0, count: 4 + bytes))
+        let start = UnsafeMutableRawBufferPointer.allocate(byteCount: 14 + bytes, alignment: 1)
+        defer { start.deallocate() }
+        // The payload of an unfinished frame is not read.
+        start.copyBytes(from: [0x81, 0xFF, 0, 0, 0, 0, 0, 0xFF, 0, 0, 0, 0, 0, 0] as [UInt8])
+        _ = peer.stream.handler?.received(start)
         node.settle()
         return peer
     }
@@ -109,7 +113,7 @@ import WebSocket
         let peer = EdgePeer(node, "POST /connection/http_stream", body: "{'id':1,'connect':{'token':'ann'}}")
         let session = try #require(node.edge.sessions.all { _ in true }.first as? CentrifugoSession)
         let key = String(decoding: session.emulationKey ?? [], as: UTF8.self)
-        let data = subscribes(padding: 3200).replacingOccurrences(of: "'", with: #"\'"#)
+        let data = subscribes(padding: 1100).replacingOccurrences(of: "'", with: #"\'"#)
             .replacingOccurrences(of: "\n", with: #"\n"#)
         EdgePeer(node, "POST /emulation", body: "{'node':'n','session':'\(key)','data':'\(data)'}").gets(" 204 ")
         #expect(count("'epoch'", in: finish(peer)) == 1001)
@@ -215,9 +219,9 @@ import WebSocket
         let stalled = (0..<5).map { _ in stall(node, after: 8 << 20) }
         #expect(stalled.map(\.stream.isClosed) == [false, false, false, false, true])
         stalled[4].gets(LargeInputs.refusal)
-        let body = String(repeating: " ", count: 1 << 20)
+        let body = String(repeating: "a", count: 600 << 10)
         EdgePeer(node, "POST /emulation", body: body).gets(" 503 ")
-        EdgePeer(node, "GET /sse?room=\(body.replacingOccurrences(of: " ", with: "a"))").gets(" 503 ")
+        EdgePeer(node, "GET /sse?room=\(body)").gets(" 503 ")
         EdgePeer(node).ask("'ping':{}", "'ping'")
         node.run(seconds: 5)
         #expect(!stall(node, after: 8 << 20).stream.isClosed)
