@@ -421,7 +421,7 @@ groups:
 
       - alert: VencejoMemoryGrowing
         expr: |-
-          (delta(memory_held_bytes{job="vencejo", holder=~"scheduled_messages|keyed_rooms|client_queues|pending_requests|mesh_queues"}[30m]) > 33554432)
+          (delta(memory_held_bytes{job="vencejo", holder=~"rooms|scheduled_messages|keyed_rooms|client_queues|pending_requests|mesh_queues"}[30m]) > 33554432)
           > on (instance) group_left () (process_resident_memory_bytes{job="vencejo"} * 0.15)
         for: 2m
         labels:
@@ -433,13 +433,14 @@ groups:
 
       - alert: VencejoMemoryHigh
         expr: |-
-          (process_resident_memory_bytes{job="vencejo"}
-            / on (instance) group_left () process_memory_limit_bytes{job="vencejo"}) > 0.85
+          ((process_resident_memory_bytes{job="vencejo"}
+              / on (instance) group_left () process_memory_limit_bytes{job="vencejo"}) > 0.85)
+          or (memory_pressure{job="vencejo"} > 0)
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: "Node {{ $labels.node }} uses more than 85% of its memory"
+          summary: "Node {{ $labels.node }} is running out of memory"
           command: "vencejo events --kind memory"
           runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#memoryhigh"
 
@@ -952,8 +953,9 @@ groups:
         expr: |-
           (keys_memory_usage_ratio{job="vencejo"}
             unless on (instance) (keys_memory_usage_ratio{job="vencejo"} < 1))
-          unless on (instance) ((process_resident_memory_bytes{job="vencejo"}
-              / on (instance) group_left () process_memory_limit_bytes{job="vencejo"}) > 0.85)
+          unless on (instance) (((process_resident_memory_bytes{job="vencejo"}
+                / on (instance) group_left () process_memory_limit_bytes{job="vencejo"}) > 0.85)
+            or (memory_pressure{job="vencejo"} > 0))
         for: 20s
         labels:
           severity: critical

@@ -32,14 +32,16 @@ package struct MemoryHeadroom: Equatable, Sendable {
         func isReached(_ stage: MemoryPressure) -> Bool {
             let share = workingSpace >> (stage.rawValue - 1)
             let floor = former >= stage ? share + share / 8 : share
-            // Gaps in the heap do not fit every allocation, so half of the floor must really be free.
-            let usable = free + min(reusable, floor) / 2
+            let usable = usable(for: floor)
             guard stage > .high else { return usable < floor + largestPartition }
             // Writes in flight take the keys a little beyond their share, which must not stop the rooms.
             return usable < floor || free + reusable < floor + largestAtRest / 8 * 7
         }
         return [.critical, .severe, .high].first(where: isReached) ?? .normal
     }
+
+    /// Gaps in the heap do not fit every allocation. They count half, and a quarter of the floor must really be free.
+    private func usable(for floor: UInt64) -> UInt64 { free + min(reusable / 2, floor / 4 * 3) }
 
     /// A 128 MiB container needs less than a whole machine.
     private var workingSpace: UInt64 { min(64 << 20, (free + resident) / 8) + resident / 8 }
@@ -49,7 +51,7 @@ package struct MemoryHeadroom: Equatable, Sendable {
 
     /// By about how much one partition's keys can grow before the pressure is high. The reserve grows with them.
     package func roomForKeys(largestPartition: UInt64) -> UInt64 {
-        let available = free + min(reusable, workingSpace) / 2
+        let available = usable(for: workingSpace)
         return (available - min(available, workingSpace + largestPartition)) / 17 * 8
     }
 

@@ -39,7 +39,7 @@ import Testing
     @Test("gaps that deletions leave in the heap end a shortage, as long as enough is really free")
     func gaps() {
         #expect([0, 47, 48].map { pressure(120, reusable: $0, after: .high) } == [.high, .high, .normal])
-        #expect([64, 63, 15].map { pressure($0, reusable: 500) } == [.normal, .high, .critical])
+        #expect([32, 31, 7].map { pressure($0, reusable: 500) } == [.normal, .high, .critical])
     }
 
     @Test("the nearer the reserve is, the sooner memory is checked again")

@@ -46,7 +46,7 @@ class Cluster(Starter):
 
     def tighten(self) -> None:
         """What a node needs to start depends on the build."""
-        self.limit = max(map(self.size, NODES)) + (100 << 20)
+        self.limit = max(map(self.size, NODES)) + (80 << 20)
         for node in self.nodes.values():
             resource.prlimit(node.pid, resource.RLIMIT_AS, (self.limit, self.limit))
 
@@ -109,7 +109,9 @@ class Cluster(Starter):
 def drill(cluster: Cluster) -> None:
     shipped, cluster.base = cluster.base.read_text(), cluster.folder / "base.toml"
     cluster.base.write_text(shipped.replace("store_redis_publishes = false", "store_redis_publishes = true"))
-    sizes = {"cluster_partitions": 8} if IS_SMALL else {"cluster_partitions": 64, "cluster_threads": 2}
+    # The small nodes size their log cache before their limit is lowered.
+    small = {"cluster_partitions": 8, "log_cache_size": "8MiB"}
+    sizes = small if IS_SMALL else {"cluster_partitions": 64, "cluster_threads": 2}
     cluster.serve(nodes=3, auth_api_key=API_KEY, **sizes)
     if IS_SMALL:
         cluster.tighten()
@@ -147,6 +149,6 @@ with Cluster() as nodes:
     try:
         drill(nodes)
     except BaseException:
-        print(nodes.log()[-6000:])
+        print(*[line[:250] for line in nodes.log().splitlines() if " info " not in line][-80:], sep="\n")
         raise
 print("passed")

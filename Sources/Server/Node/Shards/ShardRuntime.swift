@@ -357,12 +357,12 @@ final class ShardRuntime: @unchecked Sendable {
             }
         case .saveSnapshot(let group, let descriptor, let state): save(state, of: group, descriptor)
         case .encodeState(let group, let index, let state):
-            writer.runAtLowPriority({ state.encoded() }) { [self] bytes in
+            writer.runAtLowPriority(hasSmallStack: true, { state.encoded() }) { [self] bytes in
                 release(state)
                 post(.stateEncoded(group, index, bytes))
             }
         case .digestState(let group, let index, let state):
-            writer.runAtLowPriority({ state.digest }) { [self] digest in
+            writer.runAtLowPriority(hasSmallStack: true, { state.digest }) { [self] digest in
                 release(state)
                 post(.stateDigested(group, index, digest))
             }

@@ -223,11 +223,14 @@ package final class LogWriter: Sendable {
     }
 
     /// Does long work on a thread of its own, as `saveSnapshot` does, so that no event loop has to wait for it.
+    ///
+    /// - Parameter hasSmallStack: only for work without recursion.
     package func runAtLowPriority<Result>(
+        hasSmallStack: Bool = false,
         _ work: @escaping @Sendable () -> Result,
         completion: @escaping @Sendable (Result) -> Void
     ) {
-        WorkerThread.startAtLowPriority { completion(work()) }
+        WorkerThread.startAtLowPriority(hasSmallStack: hasSmallStack) { completion(work()) }
     }
 
     /// See `LogStore.newestSnapshot`.

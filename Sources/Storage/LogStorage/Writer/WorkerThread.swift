@@ -16,7 +16,15 @@ package struct WorkerThread: @unchecked Sendable {
 
     private init(thread: pthread_t) { self.thread = thread }
 
-    private static func startIfPossible(_ name: String, _ body: @escaping @Sendable () -> Void) -> WorkerThread? {
+    /// Enough for work without recursion. Under `ulimit -v`, a stack counts whether or not it is used, and there may be
+    /// a thread for every partition.
+    private static let smallStack = 512 << 10
+
+    private static func startIfPossible(
+        _ name: String,
+        hasSmallStack: Bool = false,
+        _ body: @escaping @Sendable () -> Void
+    ) -> WorkerThread? {
         final class Body {
             let run: @Sendable () -> Void
             init(_ run: @escaping @Sendable () -> Void) { self.run = run }
@@ -27,9 +35,13 @@ package struct WorkerThread: @unchecked Sendable {
             body()
         }
         let context = Unmanaged.passRetained(named).toOpaque()
+        var attributes = pthread_attr_t()
+        pthread_attr_init(&attributes)
+        defer { pthread_attr_destroy(&attributes) }
+        if hasSmallStack { pthread_attr_setstacksize(&attributes, smallStack) }
         let code = pthread_create(
             &thread,
-            nil,
+            &attributes,
             { context in
                 Unmanaged<Body>.fromOpaque(context!).takeRetainedValue().run()
                 return nil
@@ -52,16 +64,16 @@ package struct WorkerThread: @unchecked Sendable {
         pthread_detach(started.thread)
     }
 
-    /// Runs `body` on a low-priority thread, and does not wait for it.
-    static func startAtLowPriority(_ body: @escaping @Sendable () -> Void) {
-        let started = WorkerThread(name: "background") {
+    /// The same at low priority.
+    static func startAtLowPriority(hasSmallStack: Bool, _ body: @escaping @Sendable () -> Void) {
+        let started = startIfPossible("background", hasSmallStack: hasSmallStack) {
             vencejo_give_way()
             body()
         }
-        pthread_detach(started.thread)
+        if let started { pthread_detach(started.thread) } else { body() }
     }
 
-    /// Runs `body` on a low-priority thread, and returns its result without copying it.
+    /// Runs `body` on a low-priority thread with a small stack, and returns its result without copying it.
     ///
     /// - Parameter chore: called every 20 ms while waiting.
     static func runAtLowPriority<Result: Sendable>(
@@ -69,7 +81,7 @@ package struct WorkerThread: @unchecked Sendable {
         meanwhile chore: () -> Void
     ) -> Result {
         let result = Monitor<Result?>(nil)
-        let thread = WorkerThread(name: "background") {
+        let thread = startIfPossible("background", hasSmallStack: true) {
             vencejo_give_way()
             let made = body()
             result.with { value in
@@ -77,6 +89,7 @@ package struct WorkerThread: @unchecked Sendable {
                 return ((), true)
             }
         }
+        guard let thread else { return body() }
         while true {
             let made = result.wait(until: monotonicNow() + .milliseconds(20)) { value -> Result? in value.take() }
             if let made {
