@@ -1,6 +1,6 @@
 """Pages of centrifuge-js with 1,000 private rooms follow three rolling restarts in headless Chromium.
 
-Usage: many_rooms.py VENCEJO, with the SDK in VENCEJO_CENTRIFUGE_JS. All limits have their defaults.
+Usage: many_rooms.py VENCEJO, with the SDK in VENCEJO_CENTRIFUGE_JS. The nodes have their default settings.
 """
 
 import contextlib
@@ -102,7 +102,9 @@ def restarts(starter):
     for server in (site, balancer):
         starter.run_backend(server)
     origin, address = f"http://{starter.host}:{site.server_port}", f"{starter.host}:{balancer.server_address[1]}"
-    starter.serve(f'[auth]\norigins = ["{origin}"]', nodes=3, auth_token_secret=SECRET, auth_api_key=API_KEY)
+    settings = {"auth_token_secret": SECRET, "auth_api_key": API_KEY}
+    settings |= {"cluster_partitions": 64, "cluster_threads": "auto"}
+    starter.serve(f'[auth]\norigins = ["{origin}"]', nodes=3, **settings)
     browser = Browser(starter)
     tabs = {page: Tab(browser, f"{origin}/?host={address}&transport={page[0]}&grant={page[1]}") for page in PAGES}
     states = {}
