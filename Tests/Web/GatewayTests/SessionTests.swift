@@ -337,7 +337,8 @@ import WebSocket
         node.broker.ownerless = ["everybody"]
         node.stream.receive(SessionTests.upgrade)
         node.stream.receive(SessionTests.frame(.text, #"{"id":1,"connect":{}}"#))
-        for _ in 0..<4 { node.stream.receive(SessionTests.frame(.ping, "")) }
+        // The room makes space for two more.
+        for _ in 0..<6 { node.stream.receive(SessionTests.frame(.ping, "")) }
         node.settle()
         #expect(!node.stream.isClosed)
         node.broker.find("everybody")
