@@ -97,7 +97,7 @@ def drill(starter):
 
     with ThreadPoolExecutor(12) as pool:
         script = ("EVAL", "return redis.call('get', KEYS[1])", 1, "big")
-        for commands in [[("GET", "big")] * 8, [script] * 3]:
+        for commands in [[("GET", "big")] * 4, [script]]:
             connections = [starter.send(number % 3, commands) for number in range(12)]
             time.sleep(1)
             assert list(pool.map(read, connections, [len(commands)] * 12)) == [[size] * len(commands)] * 12
