@@ -14,6 +14,7 @@ from pathlib import Path
 
 from harness.nodes import API_KEY, Starter
 from harness.processes import halt
+from harness.waiting import until
 
 BYTES_MAX = 300
 WINDOW = 500
@@ -28,6 +29,10 @@ def publish(starter: Starter, numbers: range) -> None:
             for _ in part:
                 reply = replies.readline()
                 assert reply.startswith(b":"), reply
+
+
+def history(starter: Starter, number: int) -> list:
+    return starter.call_api("history", channel=f"user:{number:08d}", limit=10).get("result", {}).get("publications", [])
 
 
 def restart(starter: Starter) -> None:
@@ -55,18 +60,7 @@ def settled(starter: Starter) -> list[int]:
     return lowest
 
 
-def measure(starter: Starter, numbers: range, total: int) -> dict[str, list[int]]:
-    publish(starter, numbers)
-    sizes = {"after publishing": settled(starter), "peak while publishing": figures(starter, "VmHWM")}
-    restart(starter)
-    sizes |= {"after a restart": settled(starter), "peak of a restart": figures(starter, "VmHWM")}
-    for number in (0, total - 1):
-        reply = starter.call_api("history", channel=f"user:{number:08d}", limit=10)
-        assert len(reply["result"]["publications"]) == 1, reply
-    return sizes
-
-
-def main(nodes: int = 3, rooms: int = 600_000) -> None:
+def measure(nodes: int, rooms: int) -> dict[str, list[int]]:
     with Starter() as starter:
         starter.serve(
             '[[namespace]]\nprefix = "user:"\nanonymous_publish = true\nstore_redis_publishes = true',
@@ -75,11 +69,22 @@ def main(nodes: int = 3, rooms: int = 600_000) -> None:
             cluster_partitions=16,
             log_cache_size="8MiB",
         )
-        few = measure(starter, range(rooms // 4), rooms // 4)
-        many = measure(starter, range(rooms // 4, rooms), rooms)
+        publish(starter, range(rooms))
+        sizes = {"after publishing": settled(starter), "peak while publishing": figures(starter, "VmHWM")}
+        restart(starter)
+        # Each partition has replayed its log once it answers.
+        for number in [*range(100), rooms - 1]:
+            until(lambda number=number: len(history(starter, number)) == 1, f"the message of room {number}")
+        sizes |= {"after a restart": settled(starter), "peak of a restart": figures(starter, "VmHWM")}
+    print(f"{rooms} rooms, in MiB:", {name: [size >> 20 for size in sizes[name]] for name in sizes}, flush=True)
+    return sizes
+
+
+def main(nodes: int = 3, rooms: int = 400_000) -> None:
+    few, many = measure(nodes, rooms // 4), measure(nodes, rooms)
     growth = {name: [(b - a) // (rooms - rooms // 4) for a, b in zip(few[name], many[name])] for name in few}
     for name, sizes in growth.items():
-        print(f"{name}: {sizes} bytes per room, from {few[name][0] >> 20} to {many[name][0] >> 20} MiB")
+        print(f"{name}: {sizes} bytes per room")
     for name, sizes in growth.items():
         assert max(sizes) <= (BYTES_MAX if name.startswith("after") else BYTES_MAX * 3 // 2), name
     print("passed")
