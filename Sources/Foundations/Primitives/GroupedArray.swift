@@ -45,13 +45,17 @@
         @inline(__always) set { change(index) { $0 = newValue } }
     }
 
-    /// For large elements: reads or changes one field without copying the others.
+    /// For large elements: reads or changes one field without copying the others. It uses addresses, because an
+    /// accessor that yields in two branches is never inlined, and copies the element.
     @inlinable package subscript(inPlace index: Int) -> Element {
-        @inline(__always) _read {
-            if index < Self.size { yield first[index] } else { yield others[Self.group(index)][Self.place(index)] }
+        @inline(__always) unsafeAddress {
+            precondition(index >= 0 && index < count, "the element exists")
+            return address(of: index).unsafelyUnwrapped.assumingMemoryBound(to: Element.self)
         }
-        @inline(__always) _modify {
-            if index < Self.size { yield &first[index] } else { yield &others[Self.group(index)][Self.place(index)] }
+        @inline(__always) unsafeMutableAddress {
+            precondition(index >= 0 && index < count, "the element exists")
+            guard index >= Self.size else { return first.withUnsafeMutableBufferPointer { $0.baseAddress! + index } }
+            return others[Self.group(index)].withUnsafeMutableBufferPointer { $0.baseAddress! + Self.place(index) }
         }
     }
 
@@ -103,7 +107,7 @@
 }
 
 extension Array {
-    /// Where an element is, or would be. It is only good for prefetching, and does not read the array's memory.
+    /// Where an element is, or would be. It is valid until the array changes, and does not read the array's memory.
     @inline(__always)
     @inlinable package func address(of index: Int) -> UnsafeRawPointer? {
         withUnsafeBufferPointer { $0.baseAddress.map { UnsafeRawPointer($0 + index) } }

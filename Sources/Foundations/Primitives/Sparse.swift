@@ -36,6 +36,13 @@ public protocol SparseValue {
         }
     }
 
+    /// Changes the value in place. Unlike `wrappedValue`, it can be inlined, which suits a hot path.
+    @inlinable @inline(__always) public mutating func change(_ body: (inout Value) -> Void) {
+        guard isKnownUniquelyReferenced(&box), let box else { return body(&wrappedValue) }
+        body(&box.value)
+        if box.value.isBlank { self.box = nil }
+    }
+
     /// The value unless it is blank. Reading one field through it is cheaper than building a blank value.
     @inlinable @inline(__always) public var projectedValue: Value? { box?.value }
 }

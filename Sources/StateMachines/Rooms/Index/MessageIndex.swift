@@ -14,7 +14,7 @@ struct MessageIndex: Sendable {
     mutating func append(_ entry: LogIndex) {
         if count == 0, entry != 0 { return only = entry }
         if only != 0 { several.append(exchange(&only, with: 0)) }
-        several.append(entry)
+        _several.change { $0.append(entry) }
     }
 
     /// Forgets older messages, as far as they fill whole chunks.
