@@ -74,9 +74,11 @@ final class ImportFeed {
     /// True if the cluster has all keys of the source as of some moment.
     var isWhole: Bool { isFollowing || phase == .beginning && start != nil }
     /// True if nothing is queued or in flight.
-    var isIdle: Bool { snapshot.isIdle && commands.isIdle }
+    var isIdle: Bool { areLanesIdle && commands.isIdle }
     /// True if nothing is in flight.
-    var isAnswered: Bool { snapshot.isIdle && commands.session.isIdle }
+    var isAnswered: Bool { areLanesIdle && commands.session.isIdle }
+    /// An AOF without a snapshot closes the lanes before their logins are answered.
+    private var areLanesIdle: Bool { lanes.isEmpty || snapshot.isIdle }
     var hasFieldDeadlines: Bool { snapshot.hasFieldDeadlines || translator.hasFieldDeadlines }
     /// The function libraries that the snapshots have created.
     var libraries: Set<String> { formerLibraries.union(snapshot.libraries) }
