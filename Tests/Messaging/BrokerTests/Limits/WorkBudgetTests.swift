@@ -236,7 +236,10 @@ import Testing
         let scene = try PresenceScene { $0.hub.workLimit = WorkScene.limit }
         let (owner, one, _) = try scene.nodes(of: "hall")
         let watcher = scene.visit("watcher", "hall", on: owner, watches: true)
-        for number in 0..<300 { scene.visit("guest\(number)", "hall", on: one) }
+        // Once the node has the room, subscribes need not wait for their turn.
+        scene.visit("guest0", "hall", on: one)
+        scene.run(milliseconds: 50)
+        for number in 1..<300 { scene.visit("guest\(number)", "hall", on: one) }
         scene.run(milliseconds: 200)
         _ = watcher.takeEvents()
         scene.kill(one)
