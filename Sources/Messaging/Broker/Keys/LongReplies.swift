@@ -134,7 +134,8 @@ final class LongReplyParts {
     /// Returns true if this was the last part.
     func add(_ part: [UInt8]) -> Bool {
         total = Int(clamping: part.suffix(8).reversed().reduce(0) { $0 << 8 | UInt64($1) })
-        bytes += part.dropLast(8)
+        // `dropLast` would be the one of sequences here, which copies byte by byte.
+        bytes.append(contentsOf: part[..<max(0, part.count - 8)])
         return bytes.count >= total || part.count <= 8
     }
 
