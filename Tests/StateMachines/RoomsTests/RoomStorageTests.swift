@@ -7,7 +7,7 @@ import Testing
     @Test("names and values stay with their slots while rooms come and go, and copies stay as they are")
     func model() {
         var random = Xoshiro256(seed: 1)
-        var (directory, values) = (RoomDirectory(), SlotMap(blank: -1))
+        var (directory, values) = (RoomDirectory(hashSeed: 7), SlotMap(blank: -1))
         var model: [Int: Int] = [:]
         var copies: [(RoomDirectory, SlotMap<Int>, [Int: Int])] = []
         func name(_ number: Int) -> RoomName {

@@ -63,12 +63,7 @@ struct IdempotencyKeys: Sendable {
     }
 
     private func hash(_ bytes: ArraySlice<UInt8>, of user: UserKey) -> UInt32 {
-        var (hash, word) = (SplitMix64.mix(seed ^ user.rawValue), UInt64(1))
-        for byte in bytes {
-            word = word << 8 | UInt64(byte)
-            if word >= 1 << 56 { (hash, word) = (SplitMix64.mix(hash ^ word), 1) }
-        }
-        return UInt32(truncatingIfNeeded: SplitMix64.mix(hash ^ word))
+        SplitMix64.hash(bytes, seed: seed ^ user.rawValue)
     }
 
     func answer(to bytes: ArraySlice<UInt8>, of user: UserKey) -> UInt64? {

@@ -47,7 +47,7 @@ package struct PartitionState: Sendable {
     /// By slot. A room keeps its slot until it is deleted.
     var rooms = SlotMap(blank: Room.free)
     var freeSlots: [Int32] = []
-    var roomIndex = RoomDirectory()
+    var roomIndex: RoomDirectory
     /// By row of `namespaces`, for those that have had rooms.
     private var policies: [Int?: SharedPolicy] = [:]
     var eras = RoomEras()
@@ -97,6 +97,7 @@ package struct PartitionState: Sendable {
     package init(partition: PartitionID, tailBytesMax: Int = 4 << 20, hashSeed: UInt64 = 0) {
         self.partition = partition
         self.hashSeed = hashSeed
+        roomIndex = RoomDirectory(hashSeed: hashSeed)
         tails = RoomTails(limit: tailBytesMax)
     }
 

@@ -44,13 +44,16 @@ struct RoomDirectory: Sendable {
     private static let bucketsMin = 8
 
     private var pages = GroupedArray<Page>()
-    /// A hash table with linear probing, at most three quarters full. Its size is a power of two. The hash has the
-    /// process's secret seed, so clients cannot choose names that collide.
+    /// A hash table with linear probing, at most three quarters full. Its size is a power of two.
     private var buckets = [Bucket](repeating: Bucket(), count: RoomDirectory.bucketsMin)
     /// The slots of recently used rooms, by a much cheaper hash. Names collide and slots are reused, so every hint has
     /// to be checked.
     private var hints = SIMD16<Int32>(repeating: -1)
     private(set) var count = 0
+    private let hashSeed: UInt64
+
+    /// - Parameter hashSeed: see `PartitionState.hashSeed`.
+    init(hashSeed: UInt64) { self.hashSeed = hashSeed }
 
     /// The result shares its storage with a few other names.
     func name(of slot: Int) -> RoomName { pages.read(slot / Page.slots) { $0.name(at: slot % Page.slots) } }
@@ -73,11 +76,11 @@ struct RoomDirectory: Sendable {
         pages.change(slot / Page.slots) { $0.setName(at: slot % Page.slots, to: name.bytes) }
         count += 1
         if 4 * count > 3 * buckets.count { resize(to: 2 * buckets.count) }
-        add(Bucket(hash: name.bytes.withUnsafeBytes(RoomDirectory.hash), slot: Int32(slot)))
+        add(Bucket(hash: name.bytes.withUnsafeBytes(hash(of:)), slot: Int32(slot)))
     }
 
     mutating func remove(_ slot: Int) {
-        let hash = name(of: slot).bytes.withUnsafeBytes(RoomDirectory.hash)
+        let hash = name(of: slot).bytes.withUnsafeBytes(self.hash(of:))
         var hole = probe(from: hash) { $0.slot == slot }
         precondition(!buckets[hole].isEmpty, "only an occupied slot is removed")
         // Moves each later bucket of the cluster into the hole, unless its search begins after the hole.
@@ -104,7 +107,7 @@ struct RoomDirectory: Sendable {
     }
 
     private func find(_ name: UnsafeRawBufferPointer) -> Int? {
-        let hash = RoomDirectory.hash(name)
+        let hash = self.hash(of: name)
         let bucket = buckets[probe(from: hash) { $0.hash == hash && has(name, at: Int($0.slot)) }]
         return bucket.isEmpty ? nil : Int(bucket.slot)
     }
@@ -127,11 +130,7 @@ struct RoomDirectory: Sendable {
         for bucket in old where !bucket.isEmpty { add(bucket) }
     }
 
-    private static func hash(_ name: UnsafeRawBufferPointer) -> UInt32 {
-        var hasher = Hasher()
-        hasher.combine(bytes: name)
-        return UInt32(truncatingIfNeeded: hasher.finalize())
-    }
+    private func hash(of name: UnsafeRawBufferPointer) -> UInt32 { SplitMix64.hash(name, seed: hashSeed) }
 
     /// Names usually differ at their ends.
     private static func hintRow(of name: UnsafeRawBufferPointer) -> Int {
