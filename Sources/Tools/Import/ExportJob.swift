@@ -12,6 +12,7 @@ package enum ExportJob {
     package static func run(from endpoints: [RedisEndpoint], to path: String, forValkey: Bool, isJSON: Bool) -> Bool {
         var (keys, comparison, failure): (Int, ComparisonResult?, String?) = (0, nil, nil)
         do {
+            try ImportTarget(endpoints).requireRealExpiries()
             let client = try ImportTarget.connect(endpoints)
             try configure(client, "rdb-only", "1")
             if forValkey { try configure(client, "rdb-format", "valkey") }

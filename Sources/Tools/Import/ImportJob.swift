@@ -2,7 +2,7 @@ import CommandKit
 
 /// The work of `vencejo import`: copies the keys, and then the users, on a thread of its own.
 package enum ImportJob {
-    /// Returns whether everything was imported. SIGINT and SIGTERM tell the import to finish.
+    /// Returns whether everything was imported. SIGINT, SIGTERM and SIGHUP tell the import to finish.
     ///
     /// - Parameter source: the URL of a Redis server, or the path of its files.
     package static func run(
@@ -14,7 +14,7 @@ package enum ImportJob {
         isJSON: Bool
     ) async -> Bool {
         let stop = ImportStop()
-        let signals = Task { for await _ in Interrupts.stream() { stop.request() } }
+        let signals = stop.listen()
         defer { signals.cancel() }
         return await withCheckedContinuation { continuation in
             BackgroundThread.detach {

@@ -93,7 +93,7 @@ final class ImportReport {
         failure: String? = nil
     ) {
         let problem = failure ?? comparison?.failure
-        isComplete = problem == nil && missing == 0 && tally.refusals.isEmpty && !isTruncated
+        isComplete = problem == nil && missing == 0 && lateWrites == 0 && tally.refusals.isEmpty && !isTruncated
         let seconds = ((ImportClock.now - start) * 10).rounded() / 10
         if isJSON {
             let error = problem.map { #","error":\#(json: $0)"# } ?? ""
@@ -119,7 +119,10 @@ final class ImportReport {
         }
         if isTruncated { Output.line("the file ends within a command or a transaction, which was left out") }
         if lateWrites > 0 {
-            Output.line("the source's writers have not stopped: what they write from now on is not imported")
+            Output.line(
+                "the source's writers have not stopped, and what they write from now on is not imported: "
+                    + "stop them, and import again with --replace"
+            )
         }
         if missing > 0 {
             Output.line("the source has written \(missing) bytes since then, which were not imported")

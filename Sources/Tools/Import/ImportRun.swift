@@ -1,13 +1,5 @@
 import Glibc
-import Locks
 import RedisImport
-
-/// Counts how often the user has asked the import to stop.
-final class ImportStop: Sendable {
-    private let requests = Lock(0)
-    func request() { requests.withLock { $0 += 1 } }
-    var count: Int { requests.withLock { $0 } }
-}
 
 /// One import from its beginning to its end. It drives an `ImportFeed` for each source server until it is told to
 /// finish. Then it catches up, gives the keys their real expiries, and compares the cluster with the source.

@@ -117,6 +117,15 @@ final class ImportTarget {
         return progress
     }
 
+    /// An export would copy the expiries that an import holds back, so that the keys never expired.
+    func requireRealExpiries() throws(ImportFailure) {
+        guard let progress = try storedProgress(), progress.holdsExpiries else { return }
+        throw .target(
+            "an import from \(progress.source) has not finished, so its keys lack their expiry times: "
+                + "run that import to its end first"
+        )
+    }
+
     func write(_ progress: ImportProgress) throws(ImportFailure) { _ = try ask([progress.command], in: 0) }
 
     func remove(_ key: [UInt8]) throws(ImportFailure) { _ = try ask([[Array("DEL".utf8), key]], in: 0) }

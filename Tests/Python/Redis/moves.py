@@ -138,10 +138,37 @@ def busy_source(starter):
 
     with repeating(work, 0.002):
         result = importing(starter).await_state().stop()
-    assert result["late_writes"] > 0 and not result["comparison"]["differences"], result
+    assert result["late_writes"] > 0 and not result["complete"] and not result["comparison"]["differences"], result
     move = Move(starter, "import", f"redis://{starter.host}:{OLD}", "--replace", "--until-idle", "1")
     result = move.result()
     assert result["complete"] and result["late_writes"] == 0 and result["comparison"]["sampled"] > 100, result
+
+
+def lost_terminal(starter):
+    """The import ends properly when its terminal closes, although nobody reads its output any more."""
+    starter.serve()
+    start_server(starter)("SET", "session", "ann", "EX", 900)
+    process = starter.spawn(PROGRAM, "import", f"redis://{starter.host}:{OLD}", stdout=subprocess.PIPE)
+    assert any(b"caught up" in line for line in process.stdout)
+    process.stdout.close()
+    process.send_signal(signal.SIGHUP)
+    assert process.wait(60) == 0 and 0 < Client(starter, NODE)("TTL", "session") <= 900
+
+
+def unfinished_import(starter):
+    """No export passes on the expiry times that an import holds back."""
+    starter.serve()
+    start_server(starter)("SET", "session", "ann", "EX", 900)
+    halt(importing(starter).await_state().process)
+    for arguments in ["dump.rdb"], ["--follow", f"redis://{starter.host}:{OLD}", "--replace"]:
+        assert "has not finished" in Move(starter, "export", *arguments).result()["error"]
+
+
+def part_of_an_aof(starter):
+    starter.serve()
+    start_server(starter, OLD, "--appendonly", "yes")("SET", "a", 1)
+    (part,) = starter.folder.rglob("*.incr.aof")
+    assert "name its directory" in starter.run("vencejo", "import", part, check=False)
 
 
 def changed_target(starter):
@@ -327,5 +354,6 @@ def moving_slots(starter):
 
 if __name__ == "__main__":
     drills = [renewed_keys, busy_source, changed_target, unaskable_source, database_in_url, expiring_export]
+    drills += [lost_terminal, unfinished_import, part_of_an_aof]
     drills += [whole_cluster, resumed_cluster, cluster_failover, lost_node, moving_slots]
     main({drill.__name__: (drill, Starter) for drill in drills})

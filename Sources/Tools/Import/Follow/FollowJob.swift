@@ -5,15 +5,15 @@ import RedisImport
 /// Runs `vencejo export --follow`, which keeps copying a cluster's changed keys to a Redis server. The work is done by
 /// a `FollowRun`, on a thread of its own.
 package enum FollowJob {
-    /// Returns whether the export ended without a failure, with the cluster and `target` equal. SIGINT and SIGTERM tell
-    /// the export to finish.
+    /// Returns whether the export ended without a failure, with the cluster and `target` equal. SIGINT, SIGTERM and
+    /// SIGHUP tell the export to finish.
     ///
     /// - Parameter replaces: accept a target that already has keys or function libraries of its own (`--replace`).
     package static func run(from endpoints: [RedisEndpoint], to target: RedisEndpoint, replaces: Bool, isJSON: Bool)
         async -> Bool
     {
         let stop = ImportStop()
-        let signals = Task { for await _ in Interrupts.stream() { stop.request() } }
+        let signals = stop.listen()
         defer { signals.cancel() }
         return await withCheckedContinuation { continuation in
             BackgroundThread.detach {

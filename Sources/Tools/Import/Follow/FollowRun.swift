@@ -64,6 +64,7 @@ final class FollowRun {
         self.stop = stop
         self.report = report
         source = try FollowSource.connect(endpoints)
+        do { try ImportTarget(endpoints).requireRealExpiries() } catch { throw .fatal(error.reason) }
         target = try FollowTarget(endpoint, replaces: replaces)
     }
 

@@ -183,7 +183,8 @@ final class FollowTarget {
         let reason =
             hasRestarted
             ? "\(name) has restarted or failed over, and the export cannot rule out that somebody else has written"
-            : "somebody else has written to \(name)"
+            : "somebody else has written to \(name), or called a command that may write, such as BLPOP or SORT, "
+                + "or CONFIG RESETSTAT"
         return .fatal(
             "\(reason), so it is left alone. If no application uses it, run DEL \(GuardedWrites.record) there, "
                 + "and then vencejo export --follow with --replace"

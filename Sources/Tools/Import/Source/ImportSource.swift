@@ -34,6 +34,9 @@ enum ImportSource {
             }
             manifest = "\(text)/\(name)"
         } else if !text.hasSuffix(".manifest") {
+            guard !text.hasSuffix(".incr.aof") else {
+                throw .source("\(text) has only the latest changes of an AOF: name its directory instead")
+            }
             let isFile = information.st_mode & S_IFMT == S_IFREG
             self = .files([isFile ? text : try ImportSource.spool(text)], name: text)
             return
