@@ -177,10 +177,14 @@ final class ImportFeed {
 
     private func take(_ event: SourceReader.Event) throws(ImportFailure) {
         switch event {
-        // The next file of an AOF.
-        case .fullCopy where isFollowing && !connection.source.isServer: break
+        // The next file.
+        case .fullCopy where phase != .beginning && !connection.source.isServer: break
         case .fullCopy:
             try refuseToCopyAgainAtEnd()
+            if phase == .beginning, start != nil, context.ledger.protectsCopy {
+                hasWritten = true
+                throw .source("\(connection.source.name) no longer has the changes that the import has missed")
+            }
             phase = .preparing
         case .resumed:
             if phase == .beginning { try connectFollower() }
@@ -190,7 +194,10 @@ final class ImportFeed {
             if let key = share?.foreignKey(in: record) { throw moved(key) }
             snapshot.write(record)
             fileKeys?.take(record)
-            if record == .end { phase = .settling }
+            guard record == .end else { return }
+            // The RDB files of a Redis Cluster form one snapshot.
+            if !connection.source.hasCommands, try connection.openNextFile() { return }
+            phase = .settling
         case .command(let words):
             // An AOF file may have no snapshot.
             if phase == .loading { try beginFollowing() }

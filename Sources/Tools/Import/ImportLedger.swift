@@ -6,10 +6,14 @@ import RedisImport
 /// A single source has one progress key. With a Redis Cluster, that key only names the source, and each master has
 /// another, whose name includes the division of the slots. An import thus never resumes after a resharding.
 final class ImportLedger {
+    static let startingOver = "The cluster keeps what was imported. To delete all its keys and start over: --replace"
+
     /// Where each feed begins.
     private(set) var marks: [ImportProgress]
     /// True if all keys of the cluster must be deleted before the next snapshot is loaded.
     private(set) var mustClear = false
+    /// True if an earlier run has left a whole copy, which applications may be using, and `--replace` is not given.
+    private(set) var protectsCopy = false
     private let target: ImportTarget
     /// Nil unless the source is a Redis Cluster.
     private let heading: ImportProgress?
@@ -37,6 +41,11 @@ final class ImportLedger {
             // Once keys have their real expiries, they may expire here although the source has renewed them.
             if found.holdsExpiries, settings.source.isServer { try adoptStoredMarks() }
             mustClear = !hasKeys.contains(true)
+            let isWhole = !found.holdsExpiries || self.marks.allSatisfy { $0.position != nil }
+            protectsCopy = isWhole && settings.source.isServer && !settings.replaces
+            guard !(mustClear && protectsCopy) else {
+                throw .target("an import from \(fresh.source) cannot be resumed. \(ImportLedger.startingOver)")
+            }
             report.note("an import from \(fresh.source) was interrupted: \(mustClear ? "starting over" : "resuming")")
         } else if found != nil || count > 0 {
             guard settings.replaces else {
@@ -73,7 +82,12 @@ final class ImportLedger {
 
     /// Deletes all keys, and these function libraries.
     func clear(_ libraries: Set<String>) throws(ImportFailure) {
-        _ = try target.ask("FLUSHALL")
+        do { _ = try target.ask("FLUSHALL") } catch {
+            guard case .target(let reason) = error, reason.firstRange(of: "NOPERM") != nil else { throw error }
+            throw .target(
+                "\(reason). Name a user who may with --to, or run ACL SETUSER default +flushall +flushdb +swapdb"
+            )
+        }
         // The node may have refused one of them, or have lost its answer.
         for name in libraries { _ = try? target.ask("FUNCTION", "DELETE", name) }
         mustClear = false

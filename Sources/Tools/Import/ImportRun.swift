@@ -264,9 +264,7 @@ final class ImportRun {
             return failure
         }
         if case .source(let reason) = failure, (try? releaseExpiries()) != nil {
-            return .source(
-                "\(reason). The cluster keeps what was imported. The same command deletes it and starts over"
-            )
+            return .source("\(reason). \(ImportLedger.startingOver)")
         }
         if holdsExpiries { report.note("the imported keys do not expire until the same command has run to its end") }
         return failure

@@ -87,8 +87,8 @@ class Move:
         return result["comparison"]
 
 
-def importing(starter, port=OLD, login=""):
-    return Move(starter, "import", f"redis://{login}{starter.host}:{port}")
+def importing(starter, port=OLD, login="", options=()):
+    return Move(starter, "import", f"redis://{login}{starter.host}:{port}", *options)
 
 
 @contextmanager
@@ -162,6 +162,30 @@ def unfinished_import(starter):
     halt(importing(starter).await_state().process)
     for arguments in ["dump.rdb"], ["--follow", f"redis://{starter.host}:{OLD}", "--replace"]:
         assert "has not finished" in Move(starter, "export", *arguments).result()["error"]
+
+
+def used_copy(starter):
+    """An import that cannot resume keeps what applications have written since, and lets its keys expire."""
+    starter.serve()
+    old, node = start_server(starter, OLD, "--repl-backlog-size", "16384"), Client(starter, NODE)
+    old("SET", "session", "ann", "EX", 900)
+    halt(importing(starter).await_state().process)
+    old.many([("SET", "noise", "x" * 50_000)] * 40)
+    node("SET", "order", 1)
+    for _ in range(2):
+        assert "--replace" in starter.run("vencejo", "import", f"redis://{starter.host}:{OLD}", check=False)
+        assert node("GET", "order") and 0 < node("TTL", "session") <= 900
+
+
+def files_of_a_cluster(starter):
+    starter.serve()
+    cluster, backup = Cluster(starter), starter.folder / "backup"
+    backup.mkdir()
+    for master in cluster.masters:
+        master("SAVE")
+        (starter.folder / f"{master.port}/dump.rdb").rename(backup / f"{master.port}.rdb")
+    assert Move(starter, "import", backup).result()["complete"]
+    cluster.expect_in(Client(starter, NODE))
 
 
 def part_of_an_aof(starter):
@@ -287,7 +311,7 @@ def resumed_cluster(starter):
     third = cluster.masters[2]
     key = third("RANDOMKEY")
     third.many([("SET", key, "x" * 50_000)] * 40 + [("DEL", key)])
-    importing(starter).await_state().finish()
+    importing(starter, options=["--replace"]).await_state().finish()
     cluster.expect_in(node)
     assert [snapshots(master) for master in cluster.masters] == [1, 1, 2]
 
@@ -341,7 +365,7 @@ def moving_slots(starter):
             master("CLUSTER", "SETSLOT", slot, "NODE", name)
 
     assign(slot)
-    importing(starter).await_state().finish()
+    importing(starter, options=["--replace"]).await_state().finish()
     cluster.expect_in(node)
     # A slot without keys moves without a trace in the replication streams.
     node("FLUSHALL")
@@ -354,6 +378,6 @@ def moving_slots(starter):
 
 if __name__ == "__main__":
     drills = [renewed_keys, busy_source, changed_target, unaskable_source, database_in_url, expiring_export]
-    drills += [lost_terminal, unfinished_import, part_of_an_aof]
+    drills += [lost_terminal, unfinished_import, used_copy, files_of_a_cluster, part_of_an_aof]
     drills += [whole_cluster, resumed_cluster, cluster_failover, lost_node, moving_slots]
     main({drill.__name__: (drill, Starter) for drill in drills})

@@ -9,7 +9,8 @@ enum ImportSource {
     case server(RedisEndpoint)
     case files([String], name: String)
 
-    /// Parses the URL of a server, or the path of an RDB file, an AOF file or a multi-part AOF directory.
+    /// Parses the URL of a server, or the path of an RDB file, an AOF file, a multi-part AOF directory, or a directory
+    /// with an RDB file for each master of a Redis Cluster.
     init(_ text: String) throws(ImportFailure) {
         if text.hasPrefix("redis://") || text.hasPrefix("rediss://") {
             do { self = .server(try RedisEndpoint(wholeServer: text)) } catch {
@@ -30,7 +31,15 @@ enum ImportSource {
         if information.st_mode & S_IFMT == S_IFDIR {
             let names = (try? PosixDisk().list(text)) ?? []
             guard let name = names.first(where: { $0.hasSuffix(".manifest") }) else {
-                throw .source("\(text) contains no AOF manifest: name a file, or the directory appendonlydir")
+                let shards = names.filter { $0.hasSuffix(".rdb") }
+                guard shards.count > 1 else {
+                    throw .source(
+                        "\(text) contains no AOF manifest, nor the RDB files of a Redis Cluster: "
+                            + "name a file, or the directory appendonlydir"
+                    )
+                }
+                self = .files(shards.map { "\(text)/\($0)" }, name: text)
+                return
             }
             manifest = "\(text)/\(name)"
         } else if !text.hasSuffix(".manifest") {
@@ -92,7 +101,7 @@ enum ImportSource {
     var hasCommands: Bool {
         switch self {
         case .server: true
-        case .files(let paths, _): paths.count > 1 || !paths.allSatisfy { $0.hasSuffix(".rdb") }
+        case .files(let paths, _): !paths.allSatisfy { $0.hasSuffix(".rdb") }
         }
     }
 

@@ -58,7 +58,8 @@ extension RealProcesses {
             .timeLimit(.minutes(3)),
             arguments: [
                 "renewed_keys", "whole_cluster", "database_in_url", "expiring_export", "changed_target",
-                "unaskable_source", "lost_terminal", "unfinished_import", "part_of_an_aof",
+                "unaskable_source", "lost_terminal", "unfinished_import", "used_copy", "files_of_a_cluster",
+                "part_of_an_aof",
             ]
         )
         func moves(drill: String) async throws {
