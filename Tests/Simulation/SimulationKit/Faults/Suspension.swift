@@ -52,8 +52,10 @@ struct Suspension {
     }
 
     private func wake() {
-        // Its read leases have run out. The manual admits stale reads for as long as they would last.
-        owner.clockLag = owner.clockLag + (cluster.now - (owner.pausedAt.time + cluster.swarm.broker.leasePromise * 2))
+        // The clock stops only after read leases and the lag of replica reads have run out. The manual admits stale
+        // reads for as long as those would last.
+        let running = max(cluster.swarm.broker.leasePromise * 2, cluster.swarm.broker.replicaReadLag)
+        owner.clockLag = owner.clockLag + (cluster.now - (owner.pausedAt.time + running))
         let (isDeposed, wasWaiting) = (cluster.oracle.leadsStaleGroup(owner), !restored.isRunning)
         cluster.resume(owner)
         // The restored node has been waiting to meet all members.
