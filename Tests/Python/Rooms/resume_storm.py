@@ -1,12 +1,13 @@
 """Kills the node that a crowd is connected to, and has all its clients resume at once on the two other nodes.
 
-Usage: resume_storm.py VENCEJO CLIENTS ROOMS [MEMBERS]
+Usage: resume_storm.py VENCEJO CLIENTS ROOMS [MEMBERS] [--patient]
 
 Each client is in ROOMS rooms: its own, one with everybody, and groups of MEMBERS (20). It has missed one message in
 each. The nodes have the shipped settings. Like centrifuge-js, a client sends all its subscribes together with the
 connect command, repeats one with a backoff after a temporary error, and reconnects if a reply takes five seconds.
 
-The clients are bare sockets on one thread, so that the processors are left to the nodes.
+The clients are bare sockets on one thread, so that the processors are left to the nodes. --patient is for a machine
+that has other work: nodes and clients wait longer, and the crowd only comes when the failover is over.
 """
 
 import heapq
@@ -31,15 +32,17 @@ REPLY = re.compile(rb'\{"id":(\d+),"(subscribe|error)":\{(.*)')
 EPOCH = re.compile(rb'"epoch":"([^"]*)"')
 MISSED = b'"missed"'
 FIRST_ID = 2
-PATIENCE = 5
+IS_PATIENT = "--patient" in sys.argv
+PATIENCE = 60 if IS_PATIENT else 5
+LONG_TIMERS = "[liveness]\nsuspect_ms = 5000\n[raft]\nelection_ms = 5000\ncontrol_election_ms = 5000"
 BUSY = "111 too many requests in flight; nothing was done"
 
 
-def frames(commands):
-    """Text frames with a mask of zeros, which leaves the payload as it is."""
-    parts = [b"\n".join(commands[start : start + 400]) for start in range(0, len(commands), 400)]
-    sizes = [bytes([0x80 | len(part)]) if len(part) < 126 else b"\xfe" + len(part).to_bytes(2, "big") for part in parts]
-    return b"".join(b"\x81" + size + bytes(4) + part for size, part in zip(sizes, parts))
+def frame(commands):
+    """A text frame with a mask of zeros, which leaves the payload as it is."""
+    payload = b"\n".join(commands)
+    code, width = (len(payload), 0) if len(payload) < 126 else (126, 2) if len(payload) < 65536 else (127, 8)
+    return bytes([0x81, 0x80 | code]) + (len(payload).to_bytes(width, "big") if width else b"") + bytes(4) + payload
 
 
 def split_frames(data):
@@ -67,7 +70,7 @@ class Client:
         for row, room in enumerate(self.rooms):
             position = b',"recover":true,"epoch":"%s","offset":0' % epochs[room] if epochs else b""
             self.commands.append(b'{"id":%d,"subscribe":{"channel":"%s"%s}}' % (FIRST_ID + row, room, position))
-        self.greeting = frames([b'{"id":1,"connect":{}}', *self.commands])
+        self.greeting = frame([b'{"id":1,"connect":{}}', *self.commands])
 
 
 class Crowd:
@@ -109,7 +112,7 @@ class Crowd:
         self.write(client)
 
     def repeat(self, client, rows):
-        self.ask(client, rows, frames([client.commands[row] for row in rows]))
+        self.ask(client, rows, frame([client.commands[row] for row in rows]))
 
     def expect_replies(self, client, asked_at):
         if asked_at in client.asked.values():
@@ -210,8 +213,14 @@ def fill(starter, clients):
     return epochs
 
 
+def await_owners(starter, port):
+    probe = Client([b"probe:%d" % number for number in range(400)])
+    probe.prepare(port, None)
+    Crowd(starter.host, [probe], missed=0).run(120)
+
+
 def storm(starter, count, rooms, members=20):
-    starter.configure()
+    starter.configure(LONG_TIMERS if IS_PATIENT else "")
     starter.environment.update(VENCEJO_ADMIN_HOST=starter.host, VENCEJO_AUTH_API_KEY=API_KEY)
     starter.environment.update(VENCEJO_LOG_MIN_FREE_DISK="0")
     for index in range(3):
@@ -230,6 +239,8 @@ def storm(starter, count, rooms, members=20):
     halt(starter.nodes[0])
     for client in clients:
         client.socket.close()
+    for port in (8010, 8020) if IS_PATIENT else ():
+        await_owners(starter, port)
     crowd = Crowd(starter.host, clients, missed=1).run(180)
     print(
         f"{count} clients with {rooms} rooms each ({len(epochs)} rooms) resumed in {time.monotonic() - began:.1f} s;",
@@ -238,6 +249,9 @@ def storm(starter, count, rooms, members=20):
         f"errors {dict(crowd.errors)}; reconnects {dict(crowd.reconnects)}",
     )
     suspicions = [line for line in starter.log()[logged:].splitlines() if "suspect" in line and "n1" not in line]
+    if IS_PATIENT:
+        # The patience of gossip has not been raised.
+        suspicions = [line for line in suspicions if "gossip" not in line]
     assert not suspicions, "a healthy node was suspected:\n" + "\n".join(suspicions)
     assert set(crowd.errors) <= {BUSY}, crowd.errors
 
@@ -245,5 +259,5 @@ def storm(starter, count, rooms, members=20):
 if __name__ == "__main__":
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     with Starter() as scratch:
-        storm(scratch, *map(int, sys.argv[2:]))
+        storm(scratch, *(int(word) for word in sys.argv[2:] if word != "--patient"))
     print("passed")
