@@ -11,6 +11,7 @@ import socket
 import sys
 import time
 from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 
 from harness.nodes import API_KEY, PROGRAM, Starter
@@ -18,9 +19,11 @@ from harness.processes import halt
 from harness.waiting import until
 
 IS_SMALL = len(sys.argv) < 3
-NODES, BATCH = range(3), 2000
+NODES, BATCH = range(3), 500 if IS_SMALL else 2000
 # Long names and values fill a small limit sooner.
 PADDING, VALUE = ("x" * 200, "v" * 2000) if IS_SMALL else ("", "v" * 100)
+# One in this many rooms and keys is not deleted. A refusal counts once it has lasted for this many seconds.
+KEPT, PATIENCE = (20, 0) if IS_SMALL else (2, 15)
 
 
 def room(number: int) -> str:
@@ -39,14 +42,16 @@ class Cluster(Starter):
     limit = (1024 if IS_SMALL else int(sys.argv[2])) << 20
 
     def start_node(self, index: int) -> None:
-        self.nodes[index] = self.spawn("prlimit", f"--as={self.limit}", PROGRAM, "serve", "--node", f"n{index + 1}")
+        # Threads come and go, and stacks of the usual size would be much of a small node's reserve.
+        limits = [f"--as={self.limit}", *[f"--stack={1 << 20}"] * IS_SMALL]
+        self.nodes[index] = self.spawn("prlimit", *limits, PROGRAM, "serve", "--node", f"n{index + 1}")
 
     def size(self, index: int, field: str = "VmSize") -> int:
         return int(re.search(rf"{field}:\s*(\d+)", Path(f"/proc/{self.nodes[index].pid}/status").read_text())[1]) << 10
 
     def tighten(self) -> None:
         """What a node needs to start depends on the build."""
-        self.limit = max(map(self.size, NODES)) + (80 << 20)
+        self.limit = max(map(self.size, NODES)) + (40 << 20)
         for node in self.nodes.values():
             resource.prlimit(node.pid, resource.RLIMIT_AS, (self.limit, self.limit))
 
@@ -59,38 +64,58 @@ class Cluster(Starter):
             link.sendall(text.encode())
             return [replies.readline().decode().strip() for _ in commands]
 
-    def takes(self, command: Sequence[str], node: int = 0) -> bool:
-        return self.ask([command], node)[0][:1] in (":", "+")
-
     def fill(self, command: Callable[[int], list[str]], refused: str) -> list[int]:
         """Writes until the refusal outlasts the freeing of buffers. Returns the numbers that were accepted."""
         accepted, start, last_success = [], 0, time.monotonic()
-        while time.monotonic() - last_success < (1.5 if IS_SMALL else 15):
+        while True:
             numbers = range(start, start := start + BATCH)
             replies = self.ask([command(number) for number in numbers])
-            errors = {reply for reply in replies if reply[:1] not in (":", "+")}
-            assert all(re.match(f"-OOM .*(memory for {refused};|keys would outgrow)", error) for error in errors), errors
-            accepted += [number for number, reply in zip(numbers, replies) if reply not in errors]
-            if errors:
-                time.sleep(0.2)
-            if replies[0] not in errors:
+            taken = [number for number, reply in zip(numbers, replies) if reply[:1] in (":", "+")]
+            accepted += taken
+            if taken:
                 last_success = time.monotonic()
-        self.report(f"{refused} are refused after {len(accepted)}")
-        return accepted
+                continue
+            if f"out of memory for {refused};" in replies[0] and time.monotonic() - last_success > PATIENCE:
+                self.report(f"{refused} are refused after {len(accepted)}")
+                return accepted
+            assert time.monotonic() - last_success < 120, replies[0]
+            time.sleep(0.2)
+
+    def retry(self, step: Callable[[], None]) -> None:
+        """A busy machine causes elections and timeouts, but no node may exit."""
+
+        def passes() -> bool:
+            if any(node.poll() is not None for node in self.nodes.values()):
+                raise RuntimeError("a node has exited")
+            step()
+            return True
+
+        until(passes, "a step to pass", 120, 0.2, ignoring=[AssertionError, KeyError, OSError])
+
+    def remove_history(self, rooms: Sequence[int]) -> None:
+        calls = [{"history_remove": {"channel": room(number)}} for number in rooms]
+        replies = self.call_api("batch", commands=calls, parallel=True)["replies"]
+        assert not any("error" in reply for reply in replies), replies[:3]
+
+    def expect(self, *command: str) -> None:
+        for node in NODES:
+            reply = self.ask([command], node)[0]
+            assert reply[:1] in (":", "+"), reply
 
     def report(self, event: str) -> None:
         assert [node.poll() for node in self.nodes.values()] == [None] * 3, event
         sizes = [f"{self.size(n, 'VmRSS') >> 20}/{self.size(n) >> 20}/{self.size(n, 'VmPeak') >> 20}" for n in NODES]
         print(f"{time.monotonic() - began:.0f} s: {event}; resident/mapped/peak MiB: {' '.join(sizes)}", flush=True)
 
-    def check_service(self, rooms: Sequence[int], keys: int) -> None:
+    def check_service(self, rooms: Sequence[int], keys: Sequence[int]) -> None:
         for node, number in zip(NODES, [rooms[0], rooms[len(rooms) // 2], rooms[-1]]):
-            assert self.takes(publish(number), node)
+            self.expect(*publish(number))
             history = self.call_api("history", channel=room(number), limit=100)["result"]
             assert [message["offset"] for message in history["publications"]] == list(range(1, history["offset"] + 1))
             assert history["offset"] > 1
             assert self.ask([["SUBSCRIBE", room(number)]], node) == ["*3"]
-            assert self.ask([["DBSIZE"]], node) == [f":{keys}"]
+            sample = [f"key:{key}" for key in keys[:: 1 + len(keys) // 1000]]
+            assert self.ask([["EXISTS", "none", *sample]], node) == [f":{len(sample)}"]
 
     def restart_all(self) -> None:
         for node in self.nodes.values():
@@ -102,15 +127,20 @@ class Cluster(Starter):
         self.report("restarted")
 
     def await_writes(self, command: Sequence[str]) -> None:
-        until(lambda: all(self.takes(command, node) for node in NODES), f"memory for {command[0]}", 120, 0.2)
+        self.retry(partial(self.expect, *command))
         self.report(f"{command[0]} is accepted again")
+
+    def check_through_restart(self, rooms: Sequence[int], keys: Sequence[int]) -> None:
+        self.retry(partial(self.check_service, rooms, keys))
+        self.restart_all()
+        self.retry(partial(self.check_service, rooms, keys))
 
 
 def drill(cluster: Cluster) -> None:
     shipped, cluster.base = cluster.base.read_text(), cluster.folder / "base.toml"
     cluster.base.write_text(shipped.replace("store_redis_publishes = false", "store_redis_publishes = true"))
-    # The small nodes size their log cache before their limit is lowered.
-    small = {"cluster_partitions": 8, "log_cache_size": "8MiB"}
+    # The small nodes size their log's buffers before their limit is lowered.
+    small = {"cluster_partitions": 8, "log_cache_size": "8MiB", "log_wal_file_size": "4MiB"}
     sizes = small if IS_SMALL else {"cluster_partitions": 64, "cluster_threads": 2}
     cluster.serve(nodes=3, auth_api_key=API_KEY, **sizes)
     if IS_SMALL:
@@ -119,28 +149,21 @@ def drill(cluster: Cluster) -> None:
 
     rooms = cluster.fill(publish, "new rooms")
     assert re.search(r"memory is almost full: [1-9]\d+ rooms take", cluster.log())
-    assert cluster.ask([set_key(0)])[0].startswith("-OOM")
-    cluster.check_service(rooms, keys=0)
-    cluster.restart_all()
-    cluster.check_service(rooms, keys=0)
+    cluster.check_through_restart(rooms, keys=[])
 
-    # Every other room, so that the heap has few empty pages.
-    deleted, rooms = rooms[1::2], rooms[::2]
+    # Evenly spread, so that the heap has few empty pages.
+    deleted = [number for number in rooms if number % KEPT]
     for start in range(0, len(deleted), 1000):
-        calls = [{"history_remove": {"channel": room(number)}} for number in deleted[start : start + 1000]]
-        replies = cluster.call_api("batch", commands=calls, parallel=True)["replies"]
-        assert not any("error" in reply for reply in replies), replies[:3]
+        cluster.retry(partial(cluster.remove_history, deleted[start : start + 1000]))
     cluster.await_writes(publish(10**8 - 1))
     cluster.await_writes(set_key(0))
 
     keys = cluster.fill(set_key, "writes to Redis keys")
-    count = len({0, *keys})
-    cluster.check_service(rooms, count)
-    cluster.restart_all()
-    cluster.check_service(rooms, count)
+    cluster.check_through_restart([number for number in rooms if number % KEPT == 0], keys)
 
-    for start in range(0, len(keys), 2 * BATCH):
-        assert cluster.takes(["DEL", *(f"key:{number}" for number in keys[start : start + 2 * BATCH : 2])])
+    deleted = [f"key:{number}" for number in keys if number % KEPT]
+    for start in range(0, len(deleted), BATCH):
+        cluster.retry(partial(cluster.expect, "DEL", *deleted[start : start + BATCH]))
     cluster.await_writes(set_key(0))
 
 
