@@ -69,7 +69,11 @@ class Cluster(Starter):
         accepted, start, last_success = [], 0, time.monotonic()
         while True:
             numbers = range(start, start := start + BATCH)
-            replies = self.ask([command(number) for number in numbers])
+            try:
+                replies = self.ask([command(number) for number in numbers])
+            except OSError as error:
+                # A node closes the connection of a write that has timed out.
+                replies = [repr(error)]
             taken = [number for number, reply in zip(numbers, replies) if reply[:1] in (":", "+")]
             accepted += taken
             if taken:

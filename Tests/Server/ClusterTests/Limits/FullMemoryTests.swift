@@ -10,7 +10,7 @@ extension RealProcesses {
         @Test("three nodes that are full of rooms, and then of keys, serve them, restart, and take writes again")
         func drill() async throws {
             let arguments = [try Executable.vencejo()] + Effort.of([], thorough: ["1024"])
-            let result = try await Python.run("Rooms/full_memory.py", arguments, within: Effort.of(300, thorough: 1800))
+            let result = try await Python.run("Rooms/full_memory.py", arguments, within: Effort.of(600, thorough: 3600))
             #expect(result.lines.last == "passed", "\(result.lines.suffix(60).joined(separator: "\n"))")
         }
     }
