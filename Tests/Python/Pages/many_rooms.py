@@ -32,10 +32,12 @@ class Balancer(socketserver.ThreadingTCPServer):
     """Passes each connection to the next node that is in service."""
 
     daemon_threads, request_queue_size = True, 128
+    absent = None
 
     def __init__(self, host):
         super().__init__((host, 0), None)
-        self.host, self.turns, self.absent = host, itertools.cycle(range(3)), None
+        self.host, self.turns = host, itertools.cycle(range(3))
+        self.address = f"{host}:{self.server_address[1]}"
 
     def finish_request(self, request, client_address):
         def copy(source, target):
@@ -92,21 +94,25 @@ class Publisher(threading.Thread):
         return "result" in reply and not any("error" in one for one in reply["result"]["responses"])
 
     def run(self):
-        while not self.stop.wait(0.5):
+        while not self.stop.wait(2):
             until(self.is_stored, "a broadcast", pause=0.2, ignoring=[Exception])
             self.count += 1
 
 
 def restarts(starter):
-    site, balancer = ThreadingHTTPServer((starter.host, 0), Site), Balancer(starter.host)
-    for server in (site, balancer):
+    # Pages with the same address would share the browser's six connections to it.
+    site, balancers = ThreadingHTTPServer((starter.host, 0), Site), [Balancer(starter.host) for _ in PAGES]
+    for server in (site, *balancers):
         starter.run_backend(server)
-    origin, address = f"http://{starter.host}:{site.server_port}", f"{starter.host}:{balancer.server_address[1]}"
+    origin = f"http://{starter.host}:{site.server_port}"
     settings = {"auth_token_secret": SECRET, "auth_api_key": API_KEY}
     settings |= {"cluster_partitions": 64, "cluster_threads": "auto"}
     starter.serve(f'[auth]\norigins = ["{origin}"]', nodes=3, **settings)
     browser = Browser(starter)
-    tabs = {page: Tab(browser, f"{origin}/?host={address}&transport={page[0]}&grant={page[1]}") for page in PAGES}
+    tabs = {
+        page: Tab(browser, f"{origin}/?host={balancer.address}&transport={page[0]}&grant={page[1]}")
+        for page, balancer in zip(PAGES, balancers)
+    }
     states = {}
 
     def await_pages(least):
@@ -119,15 +125,15 @@ def restarts(starter):
         until(are_complete, lambda: f"message {least} in every room: {states}", seconds=120, pause=0.2)
 
     await_pages(0)
-    publisher = Publisher(address)
+    publisher = Publisher(balancers[0].address)
     publisher.start()
     starter.callback(publisher.stop.set)
     for index in [0, 1, 2] * 3:
-        balancer.absent = index
+        Balancer.absent = index
         starter.nodes[index].terminate()
         assert starter.nodes[index].wait(120) == 0, starter.log()[-2000:]
         starter.restart_node(index)
-        balancer.absent = None
+        Balancer.absent = None
         await_pages(publisher.count + 1)
     publisher.stop.set()
     publisher.join()

@@ -20,7 +20,7 @@ struct SessionGate {
     }
 
     /// SDKs drop their connection if a subscribe takes 5 s, and then send all of them again.
-    private static let longestBacklog = Interval.milliseconds(3500)
+    static let longestBacklog = Interval.seconds(3)
 
     /// What the gate keeps in each session.
     struct State: SparseValue {

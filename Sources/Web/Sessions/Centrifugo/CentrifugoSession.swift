@@ -228,10 +228,13 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         if case .invalid(let error) = command.method { return reply(id, error) }
         if case .refused = state { return }
         guard case .connected = state else { return close(.badRequest) }
-        if case .subscribe = command.method, edge.deferred.isBehind,
-            edge.now - rest.receivedAt > CentrifugoSession.longestWait
-        {
-            return reply(id, RequestError.busy.clientError)
+        if case .subscribe = command.method {
+            let waited = edge.now - rest.receivedAt
+            if edge.deferred.isBehind, waited > CentrifugoSession.longestWait {
+                return reply(id, RequestError.busy.clientError)
+            }
+            // A page that timed out would start again with its first room, and might never reach the last one.
+            if rest.lease != nil, waited >= SessionGate.longestBacklog { return reply(id, .overdueSubscribe) }
         }
         guard gate.isWaiting, let channel = command.channel else { return run(command) }
         gate.inOrder(RoomName(channel)) { [self] in run(command) }

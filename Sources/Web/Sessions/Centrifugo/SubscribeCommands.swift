@@ -29,7 +29,7 @@ struct SubscribeCommands: CommandHandler {
             do { try session.gate.screenSubscription(to: room) } catch { return reply(id, error.error) }
             return subscribe(id, request, grant: nil)
         }
-        guard !session.gate.isOverdue else { return reply(id, .slowSubscribeHook) }
+        guard !session.gate.isOverdue else { return reply(id, .overdueSubscribe) }
         session.gate.subscribe(to: room, data: request.data) { [request] decision in
             switch decision {
             case .success(let grant): subscribe(id, request, grant: grant)
@@ -243,9 +243,9 @@ struct SubscribeCommands: CommandHandler {
 }
 
 extension ClientError {
-    fileprivate static let slowSubscribeHook = ClientError(
+    static let overdueSubscribe = ClientError(
         code: 111,
-        message: "busy: earlier subscriptions of this connection are waiting for the subscribe hook, try again",
+        message: "busy: earlier subscriptions of this connection have taken too long, try again",
         isTemporary: true
     )
 }

@@ -25,7 +25,14 @@ enum Python {
     static func run(_ script: String, _ arguments: [String], within seconds: Double = 120) async throws
         -> (exit: ChildProcess.Exit, lines: [String])
     {
-        try await Executable.run(executable, [Self.script(script)] + arguments, within: seconds)
+        // Without this, the scripts would skip what needs centrifuge-js.
+        let sdk = ProcessInfo.processInfo.environment.filter { $0.key == "VENCEJO_CENTRIFUGE_JS" }
+        return try await Executable.run(
+            executable,
+            [Self.script(script)] + arguments,
+            environment: Executable.environment(sdk),
+            within: seconds
+        )
     }
 
     /// Starts one of the scripts; it is killed when `body` returns.

@@ -134,13 +134,24 @@ import WebSocket
         EdgePeer(node, "POST /api/info", ["Authorization: Bearer \(token)"]).gets(" 431 ")
     }
 
+    @Test("subscribes of a large frame that a slow node reaches too late are refused for now")
+    func lateSubscribes() {
+        let peer = EdgePeer(node(), token: "ann")
+        peer.say(subscribes())
+        let begun = count("'epoch'", in: peer.stream.takeText())
+        peer.node.loop.now = peer.node.loop.now + .seconds(3)
+        #expect((1..<1000).contains(begun))
+        #expect(count("'code':111", in: finish(peer)) == 1000 - begun)
+    }
+
     // MARK: Hooks
 
     @Test("subscribes that a slow hook would let time out are refused for now")
     func slowHook() {
         let node = node { $0.namespaces[0].hooks.subscribe = HookEndpoint(.subscribe, "u") }
         let peer = EdgePeer(node, token: "ann")
-        peer.say(subscribes(padding: 1))
+        // In one small frame, only the hook can make them overdue.
+        peer.say((0..<1000).map { "{'id':\($0 + 2),'subscribe':{'channel':'\($0)'}}" }.joined(separator: "\n"))
         var errors: [Int] = []
         for _ in 0..<5 {
             node.run(seconds: 1)
@@ -148,7 +159,7 @@ import WebSocket
             node.settle()
             errors.append(count("'code':111", in: peer.stream.takeText()))
         }
-        #expect(errors.prefix(3) == [0, 0, 0] && errors.reduce(0, +) == 1000 - 64 - 3 * 32, "\(errors)")
+        #expect(errors.prefix(2) == [0, 0] && errors.reduce(0, +) == 1000 - 64 - 2 * 32, "\(errors)")
     }
 
     @Test("an event stream asks the hook about max_queue rooms at a time")
