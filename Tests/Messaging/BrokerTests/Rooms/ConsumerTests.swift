@@ -109,12 +109,15 @@ import Testing
         settings.subscriptionsPerSession = 2000
         let hub = Hub(settings: settings, now: .zero)
         let session = try #require(hub.openSession())
-        for number in 0..<UInt64(1000) {
+        for number in 0..<UInt64(1200) {
             let token = RequestToken(session: session, command: number)
             hub.subscribe(token, room: RoomName("r\(number)"), options: SubscribeOptions())
         }
+        // The last subscribes have to wait for their turn.
+        hub.advance(now: .zero + .seconds(1), wall: 1000)
+        for _ in 0..<2 { hub.tick() }
         for _ in 0..<2 { hub.closeSession(session) }
-        #expect(hub.roomCount == 488)
+        #expect(hub.roomCount == 688)
         #expect(hub.openSession() == nil)
         for _ in 0..<3 { hub.tick() }
         #expect(hub.roomCount == 0)

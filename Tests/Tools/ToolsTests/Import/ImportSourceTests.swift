@@ -25,8 +25,8 @@ import Testing
             do throws(ImportFailure) { found = try ImportSource(text).name } catch { found = error.reason }
             #expect(found.hasSuffix(ending) && !found.contains("word"), "\(found) in \(folder.path)")
         }
-        let files = [["a.rdb"], ["a.aof"], ["a.rdb", "b.rdb"]]
-        #expect(files.map { ImportSource.files($0, name: "").hasCommands } == [false, true, true])
+        let files = [["a.rdb"], ["a.aof"], ["a.rdb", "b.aof"], ["a.rdb", "b.rdb"]]
+        #expect(files.map { ImportSource.files($0, name: "").hasCommands } == [false, true, true, false])
     }
 
     @Test("a URL that names a database is refused, in every spelling", arguments: ["/2", "/0", "?db=2", "?database=2"])
