@@ -30,7 +30,7 @@ def address(path: str) -> str:
         return path.removeprefix("docs/")
     # MkDocs leaves out hidden folders.
     page = "repository/" + path.removeprefix(".")
-    return page if path.endswith(".md") else page + ".md"
+    return page if path.endswith((".md", ".png")) else page + ".md"
 
 
 def resolve(link: str, source: str) -> str:
@@ -47,7 +47,7 @@ def markdown_of(path: str) -> str:
 
 
 def names_in(folder: Path) -> list[str]:
-    return [file.name for file in folder.iterdir() if file.name != "__pycache__"]
+    return [file.name for file in folder.iterdir() if file.name not in ("__pycache__", ".venv", ".pytest_cache")]
 
 
 def on_config(config: MkDocsConfig) -> None:
@@ -71,6 +71,9 @@ def on_files(files: Files, config: MkDocsConfig) -> None:
 
     while waiting:
         path = waiting.pop()
+        if path.endswith(".png"):
+            files.append(File.generated(config, address(path), abs_src_path=str(ROOT / path)))
+            continue
         text = LINK.sub(lambda match: relink(match, path), markdown_of(path))
         if file := files.get_file_from_path(address(path)):
             file.content_string = text

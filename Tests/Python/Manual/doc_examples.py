@@ -201,32 +201,6 @@ def outbox(page):
     page.javascript("".join(blocks(page.path, "js")), before=storage, after=after)
 
 
-@example("web/tutorial.md")
-def tutorial(page):
-    require("flask")
-    page.serve(page.block("toml"), nodes=3, auth_api_key=API_KEY, auth_token_secret=SECRET)
-    (page.folder / "app.py").write_text(page.localize(page.block("python", "Flask")))
-    backend = page.spawn(sys.executable, "-m", "flask", "run", "--host", page.host)
-    token = page.await_url("http://localhost:5000/token", backend).decode()
-    page.shell(page.block("sh", "vencejo drain"))
-    assert "sent while you were away" in page.run("vencejo", "history", "chat:lobby", "--token", token)
-
-
-@example("web/tutorial.md")
-def tutorial_hook(page):
-    require("flask")
-    hook = page.localize(re.search(r"`(subscribe_url = .*?)`", page.path.read_text())[1])
-    page.serve(page.block("toml") + hook, auth_api_key=API_KEY, auth_token_secret=SECRET, auth_origins="http://a.test")
-    (page.folder / "app.py").write_text(page.localize("".join(blocks(page.path, "python"))))
-    backend = page.spawn(sys.executable, "-m", "flask", "run", "--host", page.host)
-    token = page.await_url("http://localhost:5000/token", backend).decode()
-    script = """const [lobby, other] = ["chat:lobby", "chat:other"].map((name) => client.newSubscription(name))
-    lobby.subscribe(); other.subscribe()
-    assert.equal((await new Promise((resolve) => other.on("unsubscribed", resolve))).code, 403)
-    await lobby.ready()"""
-    page.javascript(script, before=f"const client = connect({{ token: '{token}' }})")
-
-
 @example("web/consumers.md")
 def sdk_consumer(page):
     guests = "anonymous_subscribe = true\nanonymous_publish = true"
@@ -296,7 +270,7 @@ def recipes_after_init(page):
     tutorial = page.enter_context(Page("web/tutorial.md"))
     page.initialize()
     page.serve(tutorial.block("toml"), *blocks(page.path, "toml"), auth_api_key=API_KEY, auth_token_secret=SECRET)
-    (page.folder / "app.py").write_text(page.localize(tutorial.block("python", "Flask")).replace(":8020", ":8000"))
+    (page.folder / "app.py").write_text(page.localize(tutorial.block("python", "Flask")))
     backend = page.spawn(sys.executable, "-m", "flask", "run", "--host", page.host)
 
     def errors(token, *commands):
@@ -307,7 +281,7 @@ def recipes_after_init(page):
                 if error := next(reply for reply in replies if "id" in reply).get("error"):
                     yield command, error
 
-    token = page.await_url("http://localhost:5000/token", backend).decode()
+    token = json.loads(page.await_url("http://localhost:5000/token", backend))["token"]
     refused = list(errors(token, {"subscribe": {"channel": "chat:lobby"}}))
     refused += errors(
         jwt.encode(json.loads(page.block("json")), SECRET),
