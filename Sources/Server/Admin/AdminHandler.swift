@@ -46,7 +46,8 @@ struct AdminHandler: Sendable {
             denials?.note(refusal: refusal, "\(client.address)\(user): \(path)", via: "admin")
         }
         let isAuditedRead = auditsReads && AdminHandler.requiredPermission(target, isPost: false) > .monitor
-        guard isCommand || isAuditedRead || right != nil else { return reply }
+        let continuesWatch = route == RoomCall.poll && reply.status == 200
+        guard isCommand || isAuditedRead || right != nil && !continuesWatch else { return reply }
         if isCommand {
             logger.notice(
                 "command of an operator",

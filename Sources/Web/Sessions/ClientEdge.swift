@@ -55,6 +55,7 @@ package final class ClientEdge {
     let pusherCounts: PusherCounts
     var clientEventCopies = ClientEventCopies()
     let streams: StreamFeeds
+    package let watches: RoomWatches
     let throttle: ClientThrottle
     private let drain: ClientDrain
     private var drainNotices = DrainNotices()
@@ -113,6 +114,7 @@ package final class ClientEdge {
         pusherPresence = PusherPresence(context: context, sessions: sessions, announcer: presence)
         pusherCounts = PusherCounts(context: context, announcer: presence)
         streams = StreamFeeds(context: context)
+        watches = RoomWatches(context: context, gate: gate)
         throttle = ClientThrottle(context: context, sessions: sessions)
         drain = ClientDrain(context: context, connections: connections)
         // A weak reference to the edge would send each of its retains through a side table.
@@ -300,6 +302,7 @@ package final class ClientEdge {
         rosterMaps.tick()
         pusherCounts.tick()
         streams.tick()
+        if !watches.isEmpty { watches.tick() }
         drain.closeFinished()
         finishInput()
     }
@@ -335,6 +338,7 @@ package final class ClientEdge {
             if case .keys = directives[index] { continue }
             handle(directives[index])
             if !streams.isEmpty { streams.handle(directives[index]) }
+            if !watches.isEmpty { watches.handle(directives[index]) }
         }
         deferred.runResumes()
         finishInput()

@@ -435,8 +435,23 @@ final class ClientCore: @unchecked Sendable {
             data: publication.data,
             id: publication.id,
             time: publication.time,
-            tags: publication.tags
+            tags: publication.tags,
+            change: change(by: publication)
         )
+    }
+
+    /// Reads the publication's own fields, because a publisher can imitate the tags that repeat them.
+    private func change(by publication: ServerMessage.Publication) -> ReceivedMessage.Change? {
+        if let key = publication.key.map({ String(decoding: $0, as: UTF8.self) }) {
+            return publication.isRemoval ? .removeRow(key: key) : .setRow(key: key)
+        }
+        guard let (kind, message) = publication.change else { return nil }
+        return switch String(decoding: kind, as: UTF8.self) {
+        case "edit": .edit(message: message)
+        case "append": .append(message: message)
+        case "remove": .remove(message: message)
+        default: nil
+        }
     }
 
     // MARK: Input

@@ -38,6 +38,20 @@ public enum ClientFailure: Error, Equatable, Sendable {
 
 /// A received message.
 public struct ReceivedMessage: Equatable, Sendable {
+    /// What a publication does, unless it is simply a new message.
+    public enum Change: Equatable, Sendable {
+        /// The data replaces that of the message at this offset.
+        case edit(message: UInt64)
+        /// The data is added to the end of the message at this offset.
+        case append(message: UInt64)
+        /// The message at this offset is removed.
+        case remove(message: UInt64)
+        /// The data is the new value of a row in a keyed room.
+        case setRow(key: String)
+        /// A row of a keyed room is removed.
+        case removeRow(key: String)
+    }
+
     /// The room that the message was published to.
     public var room: String
     /// 0 in rooms that are not stored.
@@ -52,6 +66,8 @@ public struct ReceivedMessage: Equatable, Sendable {
     public var time: UInt64
     /// The publisher's tags: a JSON object, or empty.
     public var tags: [UInt8]
+    /// Nil for a new message.
+    public var change: Change?
 }
 
 /// The events of a subscription, in order.

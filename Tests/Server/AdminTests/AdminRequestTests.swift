@@ -33,6 +33,7 @@ import Tracing
             case .rooms(let order, let limit, let pattern): .done("\(order) \(limit) \(pattern == RoomPattern("A*"))")
             case .events(let filter): .done(filter.target)
             case .settings: .done("settings")
+            case .namespace(let room): .done("namespace \(room)")
             }
         }
         return AdminDispatcher(routes)

@@ -162,6 +162,37 @@ import Testing
         #expect(found == expected)
     }
 
+    @Test func `watching needs the right to read, and only its start and its refusals are audited`() async throws {
+        let directory = try TemporaryDirectory()
+        let path = directory.path + "/audit"
+        let log = try AuditLog(path: path, node: "n1", sizeMax: 1 << 20, filesMax: 1) { _ in }
+        let access = protected(readers: ["role:sre"], publishers: ["role:viewer"])
+        for login in ["bob sre", "al viewer"] {
+            for target in ["watch?room=r", "poll?room=r&watch=1f", "poll?room=r"] {
+                _ = try await ask("POST /room/" + target, access, login: login, audit: log)
+            }
+        }
+        log.flush()
+        let text = try withExtendedLifetime(directory) { try String(contentsOfFile: path, encoding: .utf8) }
+        let lines: [Line] = try text.split(separator: "\n").map {
+            try JSONDecoder().decode(Line.self, from: Data($0.utf8))
+        }
+        let found: [String] = lines.map { "\($0.user) \($0.status) \($0.what)" }
+        let expected: [String] = [
+            "bob 200 /room/watch?room=r", "bob 400 /room/poll?room=r", "al 403 /room/watch?room=r",
+            "al 403 /room/poll?room=r&watch=1f", "al 403 /room/poll?room=r",
+        ]
+        #expect(found == expected)
+    }
+
+    @Test func `tags are exactly one JSON value, so that they cannot add fields to a publish`() async throws {
+        let access = protected(publishers: ["password"])
+        for (tags, status) in [("%7B%7D", 200), ("%7B%7D,%22channel%22:%22other%22", 400)] as [(String, UInt16)] {
+            let reply = try await ask("POST /room/publish?room=r&tags=\(tags)", access, login: "all")
+            #expect(reply.status == status, "\(tags)")
+        }
+    }
+
     @Test func `a room's name has 1 to 255 bytes, and only a publisher may send a mebibyte`() async throws {
         let access = protected(publishers: ["read_password"])
         for (length, status) in [(0, 400), (255, 200), (256, 400)] as [(Int, UInt16)] {

@@ -8,6 +8,7 @@ package enum DiagnosticQuery: Sendable {
     case rooms(RoomList.Order, limit: Int, RoomPattern?)
     case events(EventList.Filter)
     case settings
+    case namespace(room: String)
 
     struct Invalid: Error { let reason: String }
 
@@ -16,7 +17,7 @@ package enum DiagnosticQuery: Sendable {
     /// The parameters of each path.
     static let routes = [
         "/trace": ["id", "room", "user", "message", "problems", "log", "stop"], "/rooms": ["sort", "limit", "match"],
-        "/events": ["kind", "since", "limit"], "/settings": [],
+        "/events": ["kind", "since", "limit"], "/settings": [], "/namespace": ["room"],
     ]
 
     init(path: String, _ parameters: [String: String]) throws(Invalid) {
@@ -56,6 +57,9 @@ package enum DiagnosticQuery: Sendable {
             let since = try value("since", "a time in milliseconds since 1970") { Timestamp($0) }
             let kinds = text("kind")?.split(separator: ",").map { String($0) } ?? []
             self = .events(EventList.Filter(kinds: kinds, since: since ?? 0, limit: limit ?? 200))
+        case "/namespace":
+            guard let room = text("room") else { throw Invalid(reason: "room is missing, as in /namespace?room=news") }
+            self = .namespace(room: room)
         default: self = .settings
         }
     }

@@ -14,13 +14,21 @@ package struct RoomCall: Sendable {
     package enum Action: Equatable, Sendable {
         /// The newest messages, or those before an offset.
         case history(before: UInt64?)
-        /// Exactly one JSON value.
-        case publish([UInt8])
+        /// Starts to collect the room's live messages.
+        case watch
+        /// Takes the messages that a watch has collected.
+        case poll(watch: UInt64, stops: Bool)
+        /// The data and the tags are exactly one JSON value each. The key names a row of a keyed room.
+        case publish([UInt8], key: String?, tags: String?)
         case consumers(ConsumerList.Query)
     }
 
     /// The right that each path needs.
-    static let rights: [String: Right] = ["/room/history": .read, "/room/consumers": .read, "/room/publish": .publish]
+    static let rights: [String: Right] = [
+        "/room/history": .read, "/room/watch": .read, poll: .read, "/room/consumers": .read, "/room/publish": .publish,
+    ]
+    /// It only continues a read that the audit log already has.
+    static let poll = "/room/poll"
 
     package let room: String
     package let action: Action
@@ -41,7 +49,19 @@ package struct RoomCall: Sendable {
             guard body.withUnsafeBytes(PayloadForm.isJSON) else {
                 throw DiagnosticQuery.Invalid(reason: "the message must be JSON: put plain text in double quotes")
             }
-            action = .publish(body)
+            guard parameters["tags"].map({ Array($0.utf8).withUnsafeBytes(PayloadForm.isJSON) }) != false else {
+                throw DiagnosticQuery.Invalid(reason: #"tags must be a JSON object, such as {"team":"red"}"#)
+            }
+            action = .publish(body, key: parameters["key"], tags: parameters["tags"])
+        case "/room/watch": action = .watch
+        case RoomCall.poll:
+            guard let watch = parameters["watch"].flatMap({ UInt64($0, radix: 16) }) else {
+                throw DiagnosticQuery.Invalid(reason: "watch must be the id that /room/watch has returned")
+            }
+            guard let stops = Bool(parameters["stop"] ?? "false") else {
+                throw DiagnosticQuery.Invalid(reason: "stop must be true or false")
+            }
+            action = .poll(watch: watch, stops: stops)
         case "/room/consumers":
             let (cursor, owner) = (parameters["cursor"] ?? "", parameters["user"] ?? "")
             action = .consumers(ConsumerList.Query(room: room, cursor: cursor, user: owner))

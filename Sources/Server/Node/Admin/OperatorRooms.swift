@@ -2,8 +2,11 @@ import Admin
 import Broker
 import ClientProtocol
 import ClusterConfiguration
+import EventLoops
+import Gateway
 import HTTP
 import JSON
+import NIOCore
 import NodeMonitoring
 import Primitives
 import Rooms
@@ -24,12 +27,16 @@ struct OperatorRooms: Sendable {
             if let before { body += #","since":{"offset":\#(before)}"# }
             body += "}"
             return await askGateway("history", Array(body.utf8), for: call)
-        case .publish(let data):
+        case .watch: return await watch(for: call)
+        case .poll(let id, let stops): return await poll(id, stops: stops, for: call)
+        case .publish(let data, let key, let tags):
             var body = Array(channel.utf8)
+            if let key { body += #","key":\#(json: key)"#.utf8 }
+            if let tags { body += #","tags":\#(tags)"#.utf8 }
             body += #","data":"#.utf8
             body += data
             body += "}".utf8
-            return await askGateway("publish", body, for: call)
+            return await askGateway(key == nil ? "publish" : "map_publish", body, for: call)
         case .consumers(let query): return await askOwner(query)
         }
     }
@@ -51,10 +58,10 @@ struct OperatorRooms: Sendable {
 
     // MARK: Messages
 
+    private var gateway: GatewayShard { backplane.edges[0].gateway }
+
     private func askGateway(_ method: String, _ body: [UInt8], for call: RoomCall) async -> AdminReply {
-        let name = call.user.isEmpty ? "operator" : "operator \(call.user)"
-        let gateway = backplane.edges[0].gateway
-        let response = await LocalConnection.call(method, body: body, as: name, from: call.address, at: gateway)
+        let response = await LocalConnection.call(method, body: body, as: call.caller, from: call.address, at: gateway)
         var parser = HTTPResponseParser()
         let parsed: HTTPResponseHead? = try? response.withUnsafeBytes { try parser.parse($0) }
         guard let head = parsed else { return refusal(503, "the node is full or stopping: ask another one") }
@@ -62,6 +69,39 @@ struct OperatorRooms: Sendable {
         guard head.status != .ok else { return reply(Array(answer)) }
         guard head.status != .temporaryRedirect else { return refusal(503, "the node is crowded: ask another one") }
         return refusal(head.status.rawValue, ServerAPI.errorMessage(in: answer) ?? head.status.phrase)
+    }
+
+    // MARK: Live messages
+
+    private func watch(for call: RoomCall) async -> AdminReply {
+        let id = UInt64.random(in: 0...UInt64.max)
+        return await askWatches { watches in
+            try watches.start(id, RoomName(call.room), for: call.caller, at: call.address)
+            return Array(#"{"watch":"\#(String(id, radix: 16))"}"#.utf8)
+        }
+    }
+
+    private func poll(_ id: UInt64, stops: Bool, for call: RoomCall) async -> AdminReply {
+        await askWatches { watches in
+            let room = RoomName(call.room)
+            let page = try watches.poll(id, room, for: call.caller, stops: stops)
+            var body = Array(#"{"subscribed":\#(page.isSubscribed),"missed":\#(page.missed),"publications":["#.utf8)
+            body += page.publications.map { $0.json(in: room.bytes, missed: 0) }.joined(separator: ",".utf8)
+            return body + "]}".utf8
+        }
+    }
+
+    private func askWatches(_ work: @escaping @Sendable (RoomWatches) throws -> [UInt8]) async -> AdminReply {
+        let gateway = gateway
+        do {
+            return reply(try await gateway.loop.loop.submit { try work(gateway.edge.watches) }.get())
+        } catch RoomWatches.Failure.ended {
+            return refusal(409, "the watch has ended: start another with /room/watch")
+        } catch RoomWatches.Failure.refused(let status, let reason) {
+            return refusal(status, reason)
+        } catch {
+            return refusal(503, "the node is stopping: ask another one")
+        }
     }
 
     // MARK: Consumers
@@ -94,4 +134,9 @@ struct OperatorRooms: Sendable {
         }
         return nil
     }
+}
+
+extension RoomCall {
+    /// What the trail of an audited room calls the operator.
+    fileprivate var caller: String { user.isEmpty ? "operator" : "operator \(user)" }
 }

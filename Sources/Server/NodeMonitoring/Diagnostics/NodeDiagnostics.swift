@@ -72,10 +72,21 @@ package actor NodeDiagnostics {
             case .events(let filter):
                 return .done(AdminJSON.encode(EventList(events.history + clientEvents.history, filter)))
             case .settings: return .done(AdminJSON.encode(["settings": live.running.lines]))
+            case .namespace(let room): return .done(namespace(of: room).json())
             }
         } catch {
             return .unavailable("the node is stopping")
         }
+    }
+
+    private func namespace(of room: String) -> NamespaceReport {
+        let namespace = live.running.namespace(for: room.utf8)
+        return NamespaceReport(
+            prefix: namespace.prefix,
+            deliveryClass: namespace.deliveryClass.rawValue,
+            isKeyed: namespace.isKeyed,
+            isEditable: namespace.isEditable
+        )
     }
 
     private func rooms(_ order: RoomList.Order, limit: Int, _ pattern: RoomPattern?) async throws -> CommandOutcome {

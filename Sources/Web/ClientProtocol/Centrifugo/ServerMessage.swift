@@ -33,6 +33,10 @@ package struct ServerMessage {
         package var id: [UInt8] = []
         package var tags: [UInt8] = []
         package var isDelta = false
+        package var key: [UInt8]?
+        package var isRemoval = false
+        /// The kind of a change, and the offset of its message.
+        package var change: (kind: [UInt8], message: UInt64)?
     }
 
     package enum Push {
@@ -176,10 +180,25 @@ package struct ServerMessage {
             case "tags":
                 let value = try scanner.value()
                 publication.tags = scanner.raw(value)
+            case "key": publication.key = try text(&scanner)
+            case "removed": publication.isRemoval = try flag(&scanner)
+            case "change": publication.change = try change(&scanner)
             default: _ = try scanner.value()
             }
         }
         return publication
+    }
+
+    private static func change(_ scanner: inout Source) throws(JSONError) -> (kind: [UInt8], message: UInt64) {
+        var change: (kind: [UInt8], message: UInt64) = ([], 0)
+        try object(&scanner) { (name, scanner) throws(JSONError) in
+            switch name {
+            case "kind": change.kind = try text(&scanner)
+            case "message": change.message = try number(&scanner)
+            default: _ = try scanner.value()
+            }
+        }
+        return change
     }
 
     // MARK: Steps
