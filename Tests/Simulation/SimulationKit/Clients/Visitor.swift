@@ -13,6 +13,7 @@ final class Visitor: Client {
     private var picture: Set<[UInt8]>?
     /// The members that it has seen join but not leave.
     private var greeted: Set<[UInt8]> = []
+    private var hasEntered = false
     private var isAsking = false
 
     init(_ simulation: Simulation, room: String) {
@@ -27,7 +28,7 @@ final class Visitor: Client {
             arrive()
         } else if !isStopped, simulation.clientRandom.chance(1, in: 10 + 10 * UInt64(number % 8)) {
             disconnect(isAbrupt: simulation.clientRandom.chance(1, in: 2))
-        } else if picture == nil, !isAsking {
+        } else if hasEntered, picture == nil, !isAsking {
             isAsking = true
             let query = PresenceQuery(room: room, limit: PresenceQuery.limitMax)
             request { $0.hub.presence(RequestToken(session: $1, command: 0), query: query) }
@@ -40,17 +41,24 @@ final class Visitor: Client {
         name = Array("\(number).\(connection.number)".utf8)
         picture = nil
         greeted = []
+        hasEntered = false
         isAsking = false
-        let member = PresenceMember(
-            client: name[...],
-            user: [],
-            since: connection.node.wall
-        )
         request { [room] broker, session in
             let options = SubscribeOptions(timeout: .endless)
             broker.hub.subscribe(RequestToken(session: session, command: 0), room: room, options: options)
-            broker.hub.enter(session, room: room, as: member, watches: true)
         }
+    }
+
+    /// Like the edges, it enters once the subscription exists.
+    override func subscribed(_ command: UInt64, _ result: Result<SubscribeResult, RequestError>) -> UInt64? {
+        guard let connection, case .success = result else {
+            disconnect(isAbrupt: false)
+            return nil
+        }
+        let member = PresenceMember(client: name[...], user: [], since: connection.node.wall)
+        request { [room] in $0.hub.enter($1, room: room, as: member, watches: true) }
+        hasEntered = true
+        return nil
     }
 
     override func resubscribe() { disconnect(isAbrupt: false) }
