@@ -383,6 +383,10 @@ package final class Broker {
         digests.digested(group, at: index, digest)
     }
 
+    package func onIncomingAppended(group: GroupID, succeeded: Bool) {
+        context.replicas[group]?.receiver.written(succeeded: succeeded)
+    }
+
     package func onSnapshotInstalled(group: GroupID, index: LogIndex, succeeded: Bool) {
         installer.stored(group: group, index: index, succeeded: succeeded)
     }

@@ -41,6 +41,8 @@ protocol LogBackend: AnyObject, Sendable {
     func bytes(of group: GroupID, in entries: Range<LogIndex>) -> Int
     func retained(group: GroupID) -> (firstIndex: LogIndex, lastIndex: LogIndex, bytes: Int)
 
+    func appendIncoming(group: GroupID, entries: [Entry]) throws(StorageError)
+    func dropIncoming(group: GroupID) throws(StorageError)
     func prepareInstall(
         _ group: GroupID,
         _ descriptor: SnapshotDescriptor,

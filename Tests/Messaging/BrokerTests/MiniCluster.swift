@@ -39,6 +39,8 @@ final class MiniCluster {
     /// Milliseconds that nodes' clocks are ahead.
     var ahead: [NodeID: Int64] = [:]
     private var logs: [NodeID: [GroupID: [Entry]]] = [:]
+    /// The pieces of logs that are arriving with snapshots.
+    private(set) var incoming: [NodeID: [GroupID: [Entry]]] = [:]
     /// The nodes that have asked for a sync whatever the setting for keys.
     var syncedNodes: Set<NodeID> = []
     private var inFlight: [(from: NodeID, to: NodeID, message: PeerMessage)] = []
@@ -256,8 +258,12 @@ final class MiniCluster {
         case .free(let garbage):
             garbageFreed += 1
             garbage.free()
+        case .appendIncoming(let group, let entries):
+            incoming[id, default: [:]][group, default: []] += entries
+            broker.onIncomingAppended(group: group, succeeded: true)
+        case .dropIncoming(let group): incoming[id]?[group] = nil
         case .installSnapshot(let group, let descriptor, _, let entries):
-            logs[id, default: [:]][group] = entries
+            logs[id, default: [:]][group] = (incoming[id]?.removeValue(forKey: group) ?? []) + entries
             broker.onSnapshotInstalled(group: group, index: descriptor.index, succeeded: true)
         case .dropLog(let group, let below):
             logs[id]?[group]?.removeAll { $0.index < below }

@@ -225,11 +225,13 @@ struct Workload {
             logs[group] = next
         }
         publish(model)
+        let entries = sampleEntries(group, first...last, term: term)
+        for entry in entries.prefix(Int(index - first)) { try store.appendIncoming(group: group, entries: [entry]) }
         try store.installSnapshot(
             group: group,
             descriptor: sampleDescriptor(index, term: term),
             state: sampleState(group, index),
-            entries: first <= last ? sampleEntries(group, first...last, term: term) : []
+            entries: Array(entries.dropFirst(Int(index - first)))
         )
         model.synced()
         model.snapshots[group] = index

@@ -319,6 +319,45 @@ struct SegmentTests {
         #expect(try again.readAll(group(1)).count == 171)
     }
 
+    @Test("an incoming log becomes the beginning of the installed one, and a purge waits for that")
+    func incoming() throws {
+        let disk = SimulatedDisk()
+        let (store, _) = try openStore(disk)
+        try SegmentTests.fill(store, 1, 100)
+        let entries = sampleEntries(group(1), 450...500, term: 4)
+        try store.appendIncoming(group: group(1), entries: Array(entries[..<20]))
+        #expect(try !store.purge(group: group(1), below: 1))
+        try store.appendIncoming(group: group(1), entries: Array(entries[20..<40]))
+        #expect(store.retained(group: group(1)).lastIndex == 100)
+        let descriptor = sampleDescriptor(500, term: 4)
+        try store.installSnapshot(group: group(1), descriptor: descriptor, state: [], entries: Array(entries[40...]))
+        disk.crash(keeping: .nothing)
+        #expect(try openStore(disk, seed: 2).0.readAll(group(1)) == entries)
+        #expect(!disk.files.contains { $0.hasSuffix("INCOMING") })
+    }
+
+    @Test("an incoming log that is not installed leaves no file", arguments: ["dropped", "broken off", "restarted"])
+    func abandonedIncoming(ending: String) throws {
+        let disk = SimulatedDisk()
+        var (store, _) = try openStore(disk)
+        try SegmentTests.fill(store, 1, 100)
+        try store.sync()
+        try store.appendIncoming(group: group(1), entries: sampleEntries(group(1), 450...460, term: 4))
+        #expect(disk.files.contains { $0.contains("/1.1/") })
+        switch ending {
+        case "dropped": try store.dropIncoming(group: group(1))
+        case "broken off":
+            #expect(throws: StorageError.self) {
+                try store.appendIncoming(group: group(1), entries: sampleEntries(group(1), 462...463, term: 4))
+            }
+        default:
+            disk.crash(keeping: .nothing)
+            store = try openStore(disk, seed: 2).0
+        }
+        #expect(!disk.files.contains { $0.contains("/1.1/") })
+        #expect(try store.readAll(group(1)).count == 100)
+    }
+
     @Test("a snapshot ahead of the log restarts the log after it")
     func snapshotAhead() throws {
         let disk = SimulatedDisk()

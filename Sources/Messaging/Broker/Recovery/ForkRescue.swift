@@ -17,14 +17,16 @@ final class ForkRescue {
     private var offered: (tail: DivergedTail, upTo: LogIndex)?
     private var retryAt = Instant.zero
 
-    /// - Parameter surviving: the leader's retained log. A snapshot of keys comes without one, so the fork is unknown,
-    ///   and the replica's whole log is saved.
-    init(_ owner: Owner, surviving: [Entry]) {
+    /// - Parameter survivingTerm: looks up the leader's retained log. A snapshot of keys comes without one, so the fork
+    ///   is unknown, and the replica's whole log is saved.
+    init(_ owner: Owner, survivingTerm: (LogIndex) -> Term?) {
         self.owner = owner
         (replica, context) = (owner.replica, owner.context)
         let raft = owner.replica.raft
-        let shared = surviving.last { raft.term(at: $0.index) == $0.term }
-        next = shared.map { $0.index + 1 } ?? raft.firstIndex
+        let shared = (raft.firstIndex - 1...raft.lastIndex).last { index in
+            survivingTerm(index).map { $0 == raft.term(at: index) } ?? false
+        }
+        next = shared.map { $0 + 1 } ?? raft.firstIndex
         isTruncated = shared == nil && raft.firstIndex > 1
     }
 

@@ -109,7 +109,13 @@ package enum StorageRequest: Sendable {
     case runSlowCommand(SlowCommand)
     /// Call its `free` on another thread. No reply.
     case free(Garbage)
-    /// Replace the replica with a leader's snapshot and log, then call `onSnapshotInstalled`.
+    /// Write a piece of the log that comes with a leader's snapshot, then call `onIncomingAppended`. A failure drops
+    /// the earlier pieces.
+    case appendIncoming(group: GroupID, entries: [Entry])
+    /// Remove those pieces, because their snapshot will not be installed. No reply.
+    case dropIncoming(group: GroupID)
+    /// Replace the replica with a leader's snapshot and log, then call `onSnapshotInstalled`. The log consists of the
+    /// incoming pieces and `entries`.
     case installSnapshot(group: GroupID, descriptor: SnapshotDescriptor, state: [UInt8], entries: [Entry])
     /// Entries below `index` are no longer needed. No reply.
     case dropLog(group: GroupID, below: LogIndex)

@@ -94,10 +94,7 @@ final class SnapshotInstaller {
 
     private func adopt(_ state: Replica.Installed, for replica: Replica, at index: LogIndex) {
         guard let transfer = replica.receiver.decoded(index) else { return }
-        var starts: [TermStart] = []
-        for entry in transfer.entries where starts.last?.term != entry.term {
-            starts.append(TermStart(index: entry.index, term: entry.term))
-        }
+        var starts = transfer.termStarts
         if starts.isEmpty { starts = [TermStart(index: index, term: transfer.descriptor.term)] }
         replica.installed = state
         if replica.isFaulty {

@@ -11,13 +11,46 @@ final class SnapshotReceiver {
         var stateBytes: UInt64
         var firstEntry: LogIndex
         var state: [UInt8] = []
-        var entries: [Entry] = []
         var lastProgress = Instant.zero
+        /// The newest entries. The earlier ones have gone to storage, because a retained log need not fit in memory.
+        private(set) var unwritten: [Entry] = []
+        private(set) var unwrittenBytes = 0
+        private(set) var termStarts: [TermStart] = []
+        private var entryCount: UInt64 = 0
+        private var entryBytes = 0
 
-        var byteCount: Int { entries.reduce(Int(clamping: stateBytes)) { $0 + $1.data.count } }
-        var received: UInt64 { UInt64(state.count + entries.count) }
-        var isComplete: Bool {
-            UInt64(state.count) == stateBytes && firstEntry + UInt64(entries.count) == descriptor.index + 1
+        init(_ chunk: SnapshotChunk, from node: NodeID) {
+            (from, descriptor, stateBytes, firstEntry) = (node, chunk.descriptor, chunk.stateBytes, chunk.firstEntry)
+            // An array that grows to gigabytes is copied again and again.
+            state.reserveCapacity(Int(min(stateBytes, 1 << 32)))
+        }
+
+        var byteCount: Int { Int(clamping: stateBytes) + entryBytes }
+        var received: UInt64 { UInt64(state.count) + entryCount }
+        var hasWritten: Bool { entryCount > unwritten.count }
+        var isComplete: Bool { UInt64(state.count) == stateBytes && firstEntry + entryCount == descriptor.index + 1 }
+
+        mutating func add(_ chunk: SnapshotChunk) {
+            state.append(contentsOf: chunk.state)
+            for entry in chunk.entries where entry.index == firstEntry + entryCount {
+                if termStarts.last?.term != entry.term {
+                    termStarts.append(TermStart(index: entry.index, term: entry.term))
+                }
+                unwritten.append(entry)
+                unwrittenBytes += entry.data.count + MemoryLayout<Entry>.stride
+                entryCount += 1
+                entryBytes += entry.data.count
+            }
+        }
+
+        mutating func takeUnwritten() -> [Entry] {
+            unwrittenBytes = 0
+            return exchange(&unwritten, with: [])
+        }
+
+        /// The term of an entry of the leader's retained log.
+        func term(at index: LogIndex) -> Term? {
+            index < firstEntry + entryCount ? termStarts.last { $0.index <= index }?.term : nil
         }
     }
 
@@ -25,6 +58,8 @@ final class SnapshotReceiver {
     private unowned(unsafe) let replica: Replica
     private let context: ShardContext
     private var transfer: Transfer?
+    /// Storage is writing a piece of the log. No chunk is taken or asked for until that is done.
+    private var isWriting = false
     /// Storage is replacing the replica. The group's messages are ignored until that is done, so that no entry of the
     /// old log gets into the new one.
     private(set) var isInstalling = false
@@ -32,13 +67,15 @@ final class SnapshotReceiver {
     /// Nil unless the replica is forked, and a snapshot has arrived.
     private(set) var rescue: ForkRescue?
     private static let timeout = Interval.seconds(10)
+    /// Entries go to storage in pieces of this many chunks.
+    private static let chunksPerWrite = 16
 
     init(_ replica: Replica, _ context: ShardContext) {
         self.replica = replica
         self.context = context
     }
 
-    var isReceiving: Bool { transfer != nil }
+    var isReceiving: Bool { transfer != nil || isWriting }
 
     /// A snapshot is being received, or was requested a moment ago.
     var isFilling: Bool {
@@ -71,29 +108,39 @@ final class SnapshotReceiver {
     }
 
     func receive(_ chunk: SnapshotChunk, from node: NodeID) {
-        guard chunk.term >= replica.raft.term, !isInstalling, !replica.raft.awaitsTermCheck else { return }
+        guard chunk.term >= replica.raft.term, !isInstalling, !isWriting, !replica.raft.awaitsTermCheck else { return }
         if transfer?.descriptor != chunk.descriptor || transfer?.from != node {
             let index = chunk.descriptor.index
             guard chunk.offset == 0, index <= LogIndex.max / 2, (1...(index + 1)).contains(chunk.firstEntry) else {
                 return
             }
-            transfer = Transfer(
-                from: node,
-                descriptor: chunk.descriptor,
-                stateBytes: chunk.stateBytes,
-                firstEntry: chunk.firstEntry
-            )
-            // An array that grows to gigabytes is copied again and again.
-            transfer!.state.reserveCapacity(Int(min(chunk.stateBytes, 1 << 32)))
+            abandon()
+            transfer = Transfer(chunk, from: node)
         }
         guard transfer!.received == chunk.offset else { return }
         transfer!.lastProgress = context.now
-        transfer!.state.append(contentsOf: chunk.state)
-        for entry in chunk.entries where entry.index == transfer!.firstEntry + UInt64(transfer!.entries.count) {
-            transfer!.entries.append(entry)
-        }
+        transfer!.add(chunk)
         if transfer!.isComplete { return installWhenIdle() }
-        reportProgress(node, index: chunk.descriptor.index, received: transfer!.received)
+        guard transfer!.unwrittenBytes >= context.settings.snapshotChunkBytes * SnapshotReceiver.chunksPerWrite else {
+            return reportProgress(node, index: chunk.descriptor.index, received: transfer!.received)
+        }
+        isWriting = true
+        context.output.storage.append(.appendIncoming(group: replica.group, entries: transfer!.takeUnwritten()))
+    }
+
+    /// Storage has written a piece of the log, or failed to.
+    func written(succeeded: Bool) {
+        assert(isWriting, "storage wrote entries that it was not given")
+        isWriting = false
+        guard succeeded, let transfer else { return abandon() }
+        self.transfer?.lastProgress = context.now
+        reportProgress(transfer.from, index: transfer.descriptor.index, received: transfer.received)
+    }
+
+    /// Ends the transfer without installing it.
+    private func abandon() {
+        if transfer?.hasWritten == true { context.output.storage.append(.dropIncoming(group: replica.group)) }
+        transfer = nil
     }
 
     private func reportProgress(_ node: NodeID, index: LogIndex, received: UInt64) {
@@ -106,7 +153,7 @@ final class SnapshotReceiver {
         guard replica.isFaulty ? isRescued(before: transfer) : replica.raft.tailGuard != .waiting else { return }
         if !replica.isFaulty, !replica.raft.prepareSnapshot(transfer.descriptor) {
             // The log has caught up in the meantime, or is forked.
-            self.transfer = nil
+            abandon()
             return reportProgress(transfer.from, index: transfer.descriptor.index, received: .max)
         }
         assert(replica.raft.role != .leader, "a leader's log is never replaced")
@@ -119,7 +166,7 @@ final class SnapshotReceiver {
                 group: replica.group,
                 descriptor: transfer.descriptor,
                 state: transfer.state,
-                entries: transfer.entries
+                entries: transfer.unwritten
             )
         )
     }
@@ -127,7 +174,7 @@ final class SnapshotReceiver {
     /// Returns false while entries of a forked partition remain to be saved.
     private func isRescued(before transfer: Transfer) -> Bool {
         guard replica.raft.isForked, let owner = replica.owner else { return true }
-        let rescue = rescue ?? ForkRescue(owner, surviving: transfer.entries)
+        let rescue = rescue ?? ForkRescue(owner, survivingTerm: transfer.term(at:))
         self.rescue = rescue
         rescue.proceed()
         return rescue.isComplete
@@ -139,7 +186,7 @@ final class SnapshotReceiver {
         assert(transfer?.descriptor.index == index, "storage installed a snapshot that it was not given")
         guard transfer?.descriptor.index == index else { return nil }
         guard succeeded else {
-            transfer = nil
+            abandon()
             isInstalling = false
             replica.raft.abandonSnapshot()
             replica.scheduleWork()
@@ -158,13 +205,13 @@ final class SnapshotReceiver {
         return transfer
     }
 
-    func peerIsDown(_ node: NodeID) { if transfer?.from == node, !isInstalling { transfer = nil } }
+    func peerIsDown(_ node: NodeID) { if transfer?.from == node, !isInstalling { abandon() } }
 
     func tick() {
         guard let transfer, !isInstalling else { return }
         // The sender no longer leads, or has given up the transfer.
         let isOver = replica.raft.leader.map { $0 != transfer.from } ?? false
-        if isOver || context.now - transfer.lastProgress > SnapshotReceiver.timeout { self.transfer = nil }
+        if isOver || context.now - transfer.lastProgress > SnapshotReceiver.timeout { abandon() }
         installWhenIdle()
     }
 }

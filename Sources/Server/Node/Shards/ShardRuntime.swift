@@ -374,6 +374,12 @@ final class ShardRuntime: @unchecked Sendable {
                 post(.slowCommandDone(command))
             }
         case .free(let garbage): collector.add { garbage.free() }
+        case .appendIncoming(let group, let entries):
+            writer.appendIncoming(group: group, entries: entries) { [self] result in
+                let succeeded = (try? result.get()) != nil
+                post(.call { $0.broker.onIncomingAppended(group: group, succeeded: succeeded) })
+            }
+        case .dropIncoming(let group): writer.dropIncoming(group: group)
         case .installSnapshot(let group, let descriptor, let state, let entries):
             node.storage.heldLog.forget(group)
             writer.installSnapshot(group: group, descriptor: descriptor, state: state, entries: entries) {

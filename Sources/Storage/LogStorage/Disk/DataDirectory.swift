@@ -17,6 +17,9 @@ struct DataDirectory: Sendable {
     var spare: String { wal + "/spare" }
     var newFile: String { wal + "/new.tmp" }
 
+    /// An empty file in the folder of an incarnation whose entries are still arriving.
+    static let incomingMarker = "INCOMING"
+
     func group(_ group: GroupID, _ incarnation: UInt64) -> String {
         "\(groups)/\(DataDirectory.groupName(group, incarnation))"
     }

@@ -24,7 +24,7 @@ struct Recoverer<D: Disk> {
     /// Readable records of the last file that may not be durable. They must be written again.
     var suspect: (name: String, offset: Int, bytes: [UInt8])?
 
-    /// Directories of incarnations that were replaced by later ones.
+    /// Directories of incarnations that were replaced by later ones, or never arrived in full.
     var replaced: [String] = []
 
     private var events: [Event] = []
@@ -415,9 +415,11 @@ struct Recoverer<D: Disk> {
     /// Looks for groups that are on disk but in no record. If the log is intact, they are only reported. If it is
     /// damaged or missing, their files are all that is left, and they are opened as faulty groups.
     private mutating func checkDirectories() throws(StorageError) {
-        let names = try attempt { () throws(DiskError) in
+        var names = try attempt { () throws(DiskError) in
             try disk.exists("groups", in: directory.root) ? disk.list(directory.groups) : []
         }
+        for name in names where try isIncoming(name) { replaced.append(name) }
+        names.removeAll(where: replaced.contains)
         for name in names {
             guard let found = DataDirectory.parseGroup(name) else { continue }
             let known = incarnations[found.group]
@@ -436,6 +438,15 @@ struct Recoverer<D: Disk> {
             }
         }
         events = []
+    }
+
+    private func isIncoming(_ name: String) throws(StorageError) -> Bool {
+        guard let found = DataDirectory.parseGroup(name), found.incarnation > incarnations[found.group] ?? 0 else {
+            return false
+        }
+        return try attempt { () throws(DiskError) in
+            try disk.exists(DataDirectory.incomingMarker, in: "\(directory.groups)/\(name)")
+        }
     }
 
     /// Completes the replay of one group.

@@ -38,6 +38,8 @@ struct LogState: Sendable {
     var cleanFrom: UInt64 = 0
     /// The newest purge of each group.
     var purges: [GroupID: Purge] = [:]
+    /// The logs that are arriving with leaders' snapshots. See `LogStore.appendIncoming`.
+    var incoming: [GroupID: GroupLog] = [:]
     /// A segment was written since the last search for segments to merge.
     var mayMerge = false
     var poison: DiskError?

@@ -16,6 +16,8 @@ extension LogStore {
     /// `entries` are consecutive and end where the leader's log ended. They may begin below the snapshot's index, so
     /// that clients can read old messages, and must reach at least up to it, or be empty. `previousTerm` is the term of
     /// the entry before the first one, or 0 if unknown. The group is no longer faulty afterwards.
+    ///
+    /// If the group has an incoming log (`appendIncoming`), `entries` are the rest of it.
     package func installSnapshot(
         group: GroupID,
         descriptor: SnapshotDescriptor,
@@ -46,91 +48,6 @@ extension LogStore {
     package func dropLog(group: GroupID, below: LogIndex) throws(StorageError) -> LogIndex {
         if try commitFloor(group, below) { try removeDropped(group) }
         return retained(group: group).firstIndex
-    }
-
-    // MARK: - Prepare (maintenance side)
-
-    func prepareInstall(
-        _ group: GroupID,
-        _ descriptor: SnapshotDescriptor,
-        _ content: [UInt8],
-        _ entries: [Entry],
-        previousTerm: Term
-    ) throws(StorageError) -> PreparedLog {
-        guard content.count <= LogLimits.snapshotState else {
-            throw .tooLarge(field: "snapshot", size: content.count, limit: LogLimits.snapshotState)
-        }
-        let first = entries.first?.index ?? descriptor.index + 1
-        var next = first
-        for entry in entries {
-            guard entry.index == next, next > 0, next < .max else {
-                throw .notContiguous(group: group, first: first, last: next, given: entry.index)
-            }
-            guard entry.data.count <= LogLimits.entryData else {
-                throw .tooLarge(field: "entry", size: entry.data.count, limit: LogLimits.entryData)
-            }
-            next += 1
-        }
-        guard first <= descriptor.index + 1, next > descriptor.index else {
-            throw .notContiguous(group: group, first: first, last: next - 1, given: descriptor.index + 1)
-        }
-        // Higher than every incarnation so far, including those of installs that were not completed.
-        let current = try locked { (state) throws(StorageError) -> UInt64 in
-            try state.checkUsable()
-            return state.slots[group].map { state.groups[$0].incarnation } ?? 0
-        }
-        let found = try attempt { () throws(DiskError) in try disk.list(directory.groups) }
-        let used = found.compactMap { DataDirectory.parseGroup($0) }.filter { $0.group == group }.map(\.incarnation)
-        let incarnation = max(current, used.max() ?? 0) + 1
-        return try write(group, incarnation, descriptor, content, entries, first, previousTerm)
-    }
-
-    private func write(
-        _ group: GroupID,
-        _ incarnation: UInt64,
-        _ descriptor: SnapshotDescriptor,
-        _ content: [UInt8],
-        _ entries: [Entry],
-        _ first: LogIndex,
-        _ previousTerm: Term
-    ) throws(StorageError) -> PreparedLog {
-        let folder = try groupDirectory(group, incarnation)
-        var log = GroupLog(group: group, incarnation: incarnation)
-        log.snapshots = [(descriptor.index, descriptor.term)]
-        log.first = first
-        log.floor = first
-        log.flushedUpTo = first - 1
-        let before = first == descriptor.index + 1 ? descriptor.term : previousTerm
-        log.termStarts = [TermStart(index: first - 1, term: before)]
-        let file = SnapshotFile(disk, folder: folder, group: group, incarnation: incarnation, descriptor: descriptor)
-        try noteWritten(file.write { take in take(content) })
-        var from = 0
-        while from < entries.count {
-            var builder = SegmentBuilder(
-                group: group,
-                incarnation: incarnation,
-                sequence: log.nextSequence,
-                first: entries[from].index,
-                previousTerm: log.term(at: entries[from].index - 1) ?? 0
-            )
-            while from < entries.count, builder.length < settings.mergeLimit {
-                builder.append(entries[from])
-                from += 1
-            }
-            let segment = try write(&builder, group: group, incarnation: incarnation)
-            for start in segment.footer.termStarts where log.termStarts.last?.term != start.term {
-                log.termStarts.append(start)
-            }
-            log.segments.append(segment)
-            log.flushedUpTo = segment.end
-            log.nextSequence += 1
-        }
-        invariant(
-            log.last >= descriptor.index,
-            "an installed log reaches its snapshot",
-            "group \(group), last \(log.last), snapshot \(descriptor.index)"
-        )
-        return PreparedLog(log: log)
     }
 
     // MARK: - Commit (writer's side)

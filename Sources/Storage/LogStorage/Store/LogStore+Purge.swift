@@ -31,6 +31,8 @@ extension LogStore {
 
     /// Belongs to the maintenance side.
     func finishPurge(_ group: GroupID, below: LogIndex) throws(StorageError) -> Bool {
+        // An incoming log may have what is being purged, and would be removed as a leftover.
+        guard shared.withLock({ $0.incoming[group] == nil }) else { return false }
         guard shared.withLock({ $0.slots[group] != nil }) else { return true }
         guard let found = shared.withLock({ $0.takeLeftovers(of: group, below: below) }) else { return false }
         let folder = directory.group(group, found.incarnation)

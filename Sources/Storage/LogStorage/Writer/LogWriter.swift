@@ -241,6 +241,16 @@ package final class LogWriter: Sendable {
         request(completion) { (store) throws(StorageError) in try store.newestSnapshot(group: group) }
     }
 
+    /// See `LogStore.appendIncoming`.
+    package func appendIncoming(group: GroupID, entries: [Entry], completion: @escaping Completion<Void>) {
+        request(completion) { (store) throws(StorageError) in try store.appendIncoming(group: group, entries: entries) }
+    }
+
+    /// See `LogStore.dropIncoming`.
+    package func dropIncoming(group: GroupID) {
+        request({ _ in }) { (store) throws(StorageError) in try store.dropIncoming(group: group) }
+    }
+
     /// See `LogStore.installSnapshot`. Submissions for the group must wait for the completion.
     package func installSnapshot(
         group: GroupID,

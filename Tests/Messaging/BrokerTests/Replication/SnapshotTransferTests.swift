@@ -67,6 +67,40 @@ import Testing
         #expect((1...3).map { cluster.broker($0).counters.snapshotsSent }.reduce(0, +) == 1)
     }
 
+    @Test("a long log goes to the disk while it arrives, and is removed if the transfer breaks off")
+    func longLog() throws {
+        let group = GroupID(partition: PartitionID(0))
+        let damaged = RestoredReplica(hardState: HardState(term: 3, vote: NodeID(1), commit: 0), isFaulty: true)
+        let cluster = try MiniCluster(partitions: 1, restored: [(group, damaged)]) { $0.snapshotChunkBytes = 50 }
+        var written: [Entry] { cluster.incoming[NodeID(1)]?[group] ?? [] }
+        var mayArrive = { false }
+        cluster.isLost = { _, _, message in
+            if case .snapshotChunk = message { !mayArrive() } else { false }
+        }
+        cluster.run(milliseconds: 3000)
+        let client = MiniClient(cluster, on: 2)
+        for number in 0..<100 {
+            client.publish("a", "\(number)")
+            cluster.run(milliseconds: 10)
+        }
+
+        mayArrive = { written.isEmpty }
+        for _ in 0..<300 where written.isEmpty { cluster.run(milliseconds: 100) }
+        #expect((1..<30).contains(written.count))
+        mayArrive = { false }
+        cluster.run(milliseconds: 11_000)
+        #expect(written.isEmpty)
+
+        var last: [Entry] = []
+        cluster.onTurn = { _, output in
+            for case .installSnapshot(group, _, _, let entries) in output.storage { last = written + entries }
+        }
+        mayArrive = { true }
+        for _ in 0..<300 where last.isEmpty { cluster.run(milliseconds: 100) }
+        #expect(last.count >= 100 && last.map(\.index) == Array(1...UInt64(last.count)))
+        #expect(cluster.broker(1).counters.snapshotsInstalled == 1)
+    }
+
     @Test("a follower catches up if it does not repeat a request that the leader had to refuse")
     func requestNotRepeated() throws {
         let cluster = try MiniCluster()

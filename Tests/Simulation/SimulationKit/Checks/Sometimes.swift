@@ -18,6 +18,7 @@ package enum Sometimes: String, CaseIterable, Sendable {
     case producerFenced = "old producer generation fenced"
     case snapshotSaved = "snapshot saved"
     case snapshotInstalled = "snapshot installed"
+    case incomingLogWritten = "a snapshot's log written before its end arrived"
     case restartedFromSnapshot = "restarted from a snapshot"
     case erasedFromDisks = "erased messages found on no disk"
     case erasedCopies = "copies of erased messages found by their origin"

@@ -23,7 +23,7 @@ extension SimulatedCluster {
             let job = SimulatedNode.Job(shard: shard, request: request)
             schedule(node, .edge(shard: shard) { [unowned self] _ in execute(job, node) }, after: LockClient.slowTime)
         case .read, .readEach, .saveSnapshot, .encodeState, .digestState, .decodeState, .runSlowCommand,
-            .installSnapshot, .dropLog, .purge, .discard:
+            .appendIncoming, .dropIncoming, .installSnapshot, .dropLog, .purge, .discard:
             node.jobs.append(SimulatedNode.Job(shard: shard, request: request))
             if !node.isWorking {
                 node.isWorking = true
@@ -225,6 +225,23 @@ extension SimulatedCluster {
             broker.onStateDigested(group: group, index: index, state.digest)
         case .decodeState(let group, let index, let decode):
             broker.onStateDecoded(group: group, index: index, decode())
+        case .appendIncoming(let group, let entries):
+            do throws(StorageError) {
+                oracle.check(entries, of: group, at: node)
+                try store.appendIncoming(group: group, entries: entries)
+                sometimes.note(.incomingLogWritten)
+                broker.onIncomingAppended(group: group, succeeded: true)
+            } catch {
+                guard case .full = error else { return storageFailed(error, node, "receive") }
+                broker.onIncomingAppended(group: group, succeeded: false)
+            }
+        case .dropIncoming(let group):
+            do throws(StorageError) {
+                try store.dropIncoming(group: group)
+            } catch {
+                if case .full = error { return }
+                storageFailed(error, node, "drop")
+            }
         case .installSnapshot(let group, let descriptor, let state, let entries):
             node.logHold.forget(group)
             do throws(StorageError) {
