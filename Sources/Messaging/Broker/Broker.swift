@@ -70,16 +70,17 @@ package final class Broker {
     private var nextRebalance: Instant
     private var nextControl: Instant
 
+    /// - Parameter restored: each snapshot is freed as soon as it is decoded, unless the caller keeps a copy.
     package init(
         settings: BrokerSettings,
-        restored: [(GroupID, RestoredReplica)],
+        restored: consuming [(GroupID, RestoredReplica)],
         now: Instant,
         wall: Timestamp
     ) throws(DecodeError) {
         var settings = settings
+        let storedControl = restored.first { $0.0 == .control }?.1
         settings.isEstablished =
-            settings.lastAgreed != nil
-            || restored.contains { $0 == .control && ($1.snapshot != nil || $1.hardState.commit > 0) }
+            settings.lastAgreed != nil || storedControl.map { $0.snapshot != nil || $0.hardState.commit > 0 } ?? false
         self.settings = settings
         context = ShardContext(settings: settings, now: now, wall: wall)
         hub = context.hub
@@ -166,7 +167,8 @@ package final class Broker {
         )
         turns = TurnRunner(context, router: router, driver: driver, appends: appends)
         context.attach(relays: Relays(context), replicas: Replicas(context), router: router)
-        try controlFollower.restore(restored)
+        context.replicas.keep(consume restored)
+        try controlFollower.restore(control: storedControl)
     }
 
     // MARK: Ticks and turns

@@ -298,6 +298,11 @@ extension BrokerSettings {
         return raft
     }
 
+    /// Whether the group is a partition whose replica belongs on this shard.
+    package func isPartitionOfShard(_ group: GroupID) -> Bool {
+        group.partition.map { Int($0.rawValue) < allPartitions && hub.map.shard(of: $0) == shard } ?? false
+    }
+
     /// Makes a partition's state machine, either new or from a snapshot.
     func stateMachine(
         of partition: PartitionID,

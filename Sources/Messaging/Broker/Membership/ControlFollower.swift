@@ -26,22 +26,14 @@ final class ControlFollower {
     // MARK: Starting
 
     /// Creates this shard's replicas from what was found on disk.
-    func restore(_ restored: [(GroupID, RestoredReplica)]) throws(DecodeError) {
+    func restore(control: RestoredReplica?) throws(DecodeError) {
         followSettings()
-        let local = restored.filter { isLocal($0.0) }.sorted { $0.0 < $1.0 }
-        context.replicas.keep(local.filter { $0.0 != .control })
-        try makeControlReplica(local.first { $0.0 == .control }?.1)
+        try makeControlReplica(control)
         try context.replicas.makeRestored()
         // A sole voter need not wait for anybody.
         if context.settings.controlVoters == [context.settings.node] {
             context.replicas.control?.campaignAt = context.now
         }
-    }
-
-    private func isLocal(_ group: GroupID) -> Bool {
-        guard let partition = group.partition else { return context.settings.shard == 0 }
-        return Int(partition.rawValue) < context.settings.allPartitions
-            && context.settings.hub.map.shard(of: partition) == context.settings.shard
     }
 
     /// The initial members of the control group: all nodes that form the cluster, up to five of them as voters. A

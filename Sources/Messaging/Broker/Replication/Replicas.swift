@@ -48,12 +48,15 @@ final class Replicas {
 
     /// Keeps the data that was on disk at the start. The partitions' replicas are made when the control group's
     /// placement table is known. They must then use this data rather than start empty.
-    func keep(_ restored: [(GroupID, RestoredReplica)]) { orphans = restored }
+    func keep(_ restored: consuming [(GroupID, RestoredReplica)]) {
+        orphans = restored.filter { context.settings.isPartitionOfShard($0.0) }.sorted { $0.0 < $1.0 }
+    }
 
-    /// Makes the replicas whose snapshots name the group's members.
+    /// Makes the replicas whose snapshots name the group's members. A node has no memory for all states and all
+    /// snapshots at once, so nothing may refer to a snapshot once it is decoded.
     func makeRestored() throws(DecodeError) {
-        for (group, replica) in orphans where replica.snapshot != nil && self[group] == nil {
-            orphans.removeAll { $0.group == group }
+        while let row = orphans.firstIndex(where: { $0.replica.snapshot != nil && self[$0.group] == nil }) {
+            let (group, replica) = orphans.remove(at: row)
             try make(group, membership: nil, restored: replica)
         }
     }

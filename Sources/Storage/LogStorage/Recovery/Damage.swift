@@ -92,4 +92,11 @@ package struct Recovery: Sendable {
 
     /// The log is missing, or has lost records other than a torn tail.
     package var hasHoles: Bool { report.isIncomplete || report.files == 0 || replicas.contains { $1.isFaulty } }
+
+    /// Hands over the control group's replica, and gives up those of the wanted partitions, so that their snapshots can
+    /// be freed one by one.
+    package mutating func takeReplicas(where isWanted: (GroupID) -> Bool) -> [(GroupID, RestoredReplica)] {
+        defer { replicas.removeAll { isWanted($0.group) } }
+        return replicas.filter { $0.group == .control || isWanted($0.group) }.map { ($0.group, $0.replica) }
+    }
 }
