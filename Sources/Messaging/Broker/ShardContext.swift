@@ -165,6 +165,13 @@ final class ShardContext {
 
     /// Answers a request of the RESP server.
     func answer(_ token: RequestToken, _ result: Result<KeyOutcome, RequestError>, to hub: Int) {
+        if case .success(let outcome) = result {
+            if hub == settings.shard {
+                replyMemory.noteArrival(of: outcome)
+            } else {
+                replyMemory.noteDeparture(of: outcome)
+            }
+        }
         answer(.keys(token, result), to: hub)
     }
 

@@ -242,6 +242,7 @@ package final class RESPEdge: @unchecked Sendable {
         for connection in waitingForReplicas { connection.checkReplicas() }
         if case .tick(let step) = awaitingTick.popFirst()?.pipeline.awaited { step() }
         if !bursting.isEmpty { releaseOverdueReplies() }
+        unread.tick(at: now)
         if !unread.isEmpty { for id in unread.clients { clients[id]?.checkUnreadReplies() } }
         if !leaving.isEmpty { closeDrainedConnections() }
         if trackedKeys.ofShard > 0 { trimTracking() }
@@ -358,6 +359,7 @@ package final class RESPEdge: @unchecked Sendable {
     package func flush() {
         while let slot = delivery.nextToFlush() { sessions[Int(slot)]?.flush() }
         delivery.endTurn()
+        unread.memory.releaseArrivals()
         finishInput()
     }
 

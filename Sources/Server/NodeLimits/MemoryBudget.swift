@@ -15,7 +15,7 @@ package struct MemoryBudget {
     package let sealedFiles: Int
     /// One group's entries on their way to a follower, which keeps them until its disk has them.
     package let inflightBytes: Int
-    /// The longest reply to a Redis command. Those that wait in the node may take four times as much.
+    /// The longest reply to a Redis command. Those that wait in the node may take three times as much.
     package let replyBytes: Int
 
     private static let ownLimit = Int(clamping: MemoryHeadroom.total())

@@ -1,4 +1,4 @@
-"""Long replies under a limit on the nodes' memory. Usage: long_replies.py VENCEJO [quick | drill]"""
+"""Long replies under a limit on the nodes' memory. Usage: long_replies.py VENCEJO [quick | drill | alone | cluster]"""
 
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -12,10 +12,12 @@ MIB = 1 << 20
 
 
 class Limited(Starter):
-    """Nodes with 1 GiB of address space. A reply may have 64 MiB, and those that wait in a node 256 MiB."""
+    """Nodes with 1 GiB of address space. A reply may have 64 MiB, and those that wait in a node 192 MiB."""
+
+    limits = (f"--as={1024 * MIB}",)
 
     def start_node(self, index):
-        self.nodes[index] = self.spawn("prlimit", f"--as={1024 * MIB}", PROGRAM, "serve", "--node", f"n{index + 1}")
+        self.nodes[index] = self.spawn("prlimit", *self.limits, PROGRAM, "serve", "--node", f"n{index + 1}")
 
     def client(self, index):
         return redis.Redis(self.host, 6379 + index, socket_timeout=60, retry=None)
@@ -35,6 +37,12 @@ class Limited(Starter):
 
     def check_alive(self):
         assert all(node.poll() is None for node in self.nodes.values()), self.log()[-3000:]
+
+
+class Small(Limited):
+    """Nodes with 400 MiB. A reply may have 31 MiB, and those that wait in a node 93 MiB."""
+
+    limits = (f"--as={400 * MIB}", f"--stack={MIB}")
 
 
 def outcome(call, *arguments):
@@ -117,4 +125,47 @@ def drill(starter):
     starter.check_alive()
 
 
-main({"quick": (quick, Limited), "drill": (drill, Limited)})
+def logged_pipelines(starter, nodes):
+    """Pipelines that write are logged, so every replica builds their replies: 240 MiB in each round."""
+    starter.serve(nodes=nodes)
+    starter.await_limits()
+    client = starter.client(0)
+    for key in range(60):
+        client.set(key, b"x" * MIB)
+
+    def renew(number, node, transaction):
+        pipeline = starter.client(node).pipeline(transaction=transaction)
+        for key in range(number * 5, number * 5 + 20):
+            pipeline.get(key % 60).expire(key % 60, 3600)
+        return shown(pipeline.incr("rounds").execute()[:-1])
+
+    rounds = [(node, transaction) for node in range(nodes) for transaction in (False, True)]
+    with ThreadPoolExecutor(12) as pool:
+        for node, transaction in rounds:
+            assert list(pool.map(renew, range(12), [node] * 12, [transaction] * 12)) == [[MIB, True] * 20] * 12
+    assert "has stopped reading" not in starter.log()
+
+    # Clients that never read hold up the writes of others only until they are disconnected.
+    for node in range(nodes):
+        stalled = [starter.send(node, [("GET", 0), ("EXPIRE", 0, 3600)] * 20) for _ in range(12)]
+        assert renew(0, node, True) == [MIB, True] * 20
+        for connection in stalled:
+            connection.disconnect()
+    starter.check_alive()
+
+    for node in range(nodes):
+        starter.nodes[node].kill()
+        starter.nodes[node].wait()
+        starter.restart_node(node)
+        assert int(starter.client(node).get("rounds")) == 12 * len(rounds) + nodes
+    starter.check_alive()
+
+
+main(
+    {
+        "quick": (quick, Limited),
+        "drill": (drill, Limited),
+        "alone": (lambda starter: logged_pipelines(starter, nodes=1), Small),
+        "cluster": (lambda starter: logged_pipelines(starter, nodes=3), Small),
+    }
+)

@@ -208,8 +208,10 @@ final class KeyOwner: Owner {
 
     override var isPaused: Bool {
         staleTurn == now || slow.delaysWrites(applied: withState { $0.applied })
-            || longReplies.bytesOfWrites(at: now) >= context.replyMemory.limit
+            || longReplies.bytesOfWrites(at: now) >= context.replyMemory.limit || context.replyMemory.isOverdrawn
     }
+
+    override var holdsMessages: Bool { longReplies.bytesOfWrites(at: now) > 0 }
 
     override func finish(_ entry: inout [UInt8]) -> [UInt8]? {
         guard isServing else { return nil }
@@ -323,7 +325,7 @@ final class KeyOwner: Owner {
 
     /// Drops the long replies of the last entry, whose effects begin at `first`, if too many wait already. Each entry
     /// limits only its own, and many may be applied in one turn, as in a replay. The clients' connections are closed,
-    /// as after a failover.
+    /// as after a failover. A replica that does not serve answers nobody, unless it is just becoming the owner.
     private func boundEffects(from first: Int) {
         func longBytes(_ effect: KeyPartition.Effect) -> Int {
             if case .decided(_, _, let outcome) = effect, outcome.byteCount > KeyOutcome.keptMax {
@@ -334,7 +336,7 @@ final class KeyOwner: Owner {
         }
         guard effects[first...].contains(where: { longBytes($0) > 0 }) else { return }
         let waiting = effects[..<first].reduce(longReplies.bytesOfWrites(at: now)) { $0 + longBytes($1) }
-        guard waiting > 2 * context.replyMemory.limit else { return }
+        guard waiting > (isServing ? 2 * context.replyMemory.limit : 0) else { return }
         for row in first..<effects.count where longBytes(effects[row]) > 0 {
             if case .decided(let relay, let sequence, _) = effects[row] {
                 effects[row] = .decided(relay: relay, sequence: sequence, .unknown)
@@ -480,7 +482,7 @@ final class KeyOwner: Owner {
     /// Expires keys and blocked commands.
     override func housekeep() {
         reads.timeOutOverdue()
-        longReplies.expire(at: now)
+        longReplies.expire(at: now, isReachable: context.isReachable)
         guard isServing else { return }
         signalIfBusy()
         reads.retryAwaitingMemory()

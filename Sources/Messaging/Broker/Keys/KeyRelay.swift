@@ -243,7 +243,7 @@ final class KeyRelay: Relay {
         guard let question = requests[token], owner != nil else { return }
         // The next tick tries again.
         if case .read(let batch, _, _) = question, batch.count >= PeerMessage.bulkBytes, isLinkFull { return }
-        if !awaitingMemory.isEmpty, awaitingMemory.contains(token), !context.replyMemory.mayFetch { return }
+        if !awaitingMemory.isEmpty, awaitingMemory.contains(token), !hasMemoryForReads { return }
         let request: ArraySlice<UInt8>
         switch question {
         case .read(let batch, _, _), .poll(let batch, _), .own(let batch, _): request = batch
@@ -271,7 +271,7 @@ final class KeyRelay: Relay {
         // The owner or its link is overloaded at the moment. Redis clients expect to wait rather than to be refused.
         if case .busy = reply.status { return requests.noteUnsent(reply.token) }
         if case .read = question, case .ok(let outcome) = reply.status, outcome.byteCount > ReplyAllowance.shortBytes,
-            fetchesParts, !context.replyMemory.mayFetch
+            fetchesParts, !hasMemoryForReads
         {
             awaitingMemory.insert(reply.token)
             return requests.noteUnsent(reply.token)
@@ -317,6 +317,7 @@ final class KeyRelay: Relay {
 
     /// True if an outcome that is unknown here may still be known to the owner.
     private var fetchesParts: Bool { owner != context.settings.node }
+    private var hasMemoryForReads: Bool { context.replyMemory.mayFetch(forRead: true) }
 
     // MARK: Clients that cache keys
 

@@ -3,8 +3,8 @@ import Keys
 import PeerProtocol
 import Primitives
 
-/// Replies that are too long for one message to another node, or that would keep both nodes' loops busy for too long.
-/// The owner keeps them until that node's relay has fetched them in parts.
+/// Replies that are too long to send to another node unasked: it may have no memory for them, and they would keep both
+/// nodes' loops busy. The owner keeps them until that node's relay has fetched them in parts.
 struct LongReplies {
     /// A relay's read, or its batch in the log.
     struct Name: Hashable {
@@ -16,6 +16,7 @@ struct LongReplies {
 
     private struct Row {
         var bytes: [UInt8]
+        let node: NodeID
         var usedAt: Instant
         let share: ReplyMemory.Share
     }
@@ -24,8 +25,8 @@ struct LongReplies {
     static let partBytes = 8 << 20
     /// The length of each part but the last, which is shorter. Each ends with the length of all replies.
     static let sizedPartBytes = 1 << 20
-    /// Longer replies to a read come in sized parts. Those to a write only do if they must, because they are lost with
-    /// their owner.
+    /// Longer replies to a read come in sized parts. A relay drops a shorter one if it has no memory, and asks again.
+    /// It cannot repeat a write, so only a reply of up to one part is sent unasked.
     static let wholeReadBytes = 4 << 20
     /// Replies that nobody has asked for during this time are dropped. Their relay is gone.
     static let timeout = Interval.seconds(10)
@@ -43,8 +44,9 @@ struct LongReplies {
         let waiting = context.links.bytesWaiting(for: node)
         for (row, result) in message.results.enumerated() {
             let isDeferred = context.settings.link.defersReply(bytes: result.outcome.byteCount, behind: waiting)
-            guard isDeferred || !result.outcome.fitsFrame, case .replied(let bytes) = result.outcome else { continue }
-            keep(bytes, as: Name(relay: message.relay, isRead: false, number: result.sequence), context)
+            guard case .replied(let bytes) = result.outcome, isDeferred || bytes.count > LongReplies.sizedPartBytes
+            else { continue }
+            keep(bytes, as: Name(relay: message.relay, isRead: false, number: result.sequence), for: node, context)
             message.results[row].outcome = .unknown
         }
     }
@@ -68,17 +70,19 @@ struct LongReplies {
     mutating func fit(_ outcome: KeyOutcome, of read: PendingKeyRead, token: UInt64, _ context: ShardContext)
         -> KeyOutcome
     {
-        guard case .replied(let bytes) = outcome, bytes.count > LongReplies.wholeReadBytes else { return outcome }
+        guard case .replied(let bytes) = outcome, bytes.count > LongReplies.wholeReadBytes,
+            case .relay(let node, _) = read.requester
+        else { return outcome }
         if outcome.fitsFrame, read.batch.first != KeyBatch.Kind.commands.rawValue { return outcome }
-        keep(bytes, as: Name(relay: read.relay, isRead: true, number: token), context)
+        keep(bytes, as: Name(relay: read.relay, isRead: true, number: token), for: node, context)
         return .unknown
     }
 
     /// A relay that repeats its read gets the first replies, because it may have some parts of them already.
-    private mutating func keep(_ bytes: [UInt8], as name: Name, _ context: ShardContext) {
+    private mutating func keep(_ bytes: [UInt8], as name: Name, for node: NodeID, _ context: ShardContext) {
         if rows[name] != nil { return rows[name]!.usedAt = context.now }
-        let share = ReplyMemory.Share(bytes.count, at: .owner, of: context.replyMemory)
-        rows[name] = Row(bytes: bytes, usedAt: context.now, share: share)
+        let share = ReplyMemory.Share(bytes.capacity, at: .owner, of: context.replyMemory)
+        rows[name] = Row(bytes: bytes, node: node, usedAt: context.now, share: share)
     }
 
     /// Answers a relay's request for a part, or its release of the replies. See `LongReplyParts`.
@@ -101,9 +105,12 @@ struct LongReplies {
         return .replied(part.bytes)
     }
 
-    mutating func expire(at now: Instant) {
+    /// A relay that has lost its link to the owner gives up its replies, and writes must not wait for their memory.
+    mutating func expire(at now: Instant, isReachable: (NodeID) -> Bool) {
         guard !rows.isEmpty else { return }
-        for (name, row) in rows where now - row.usedAt > LongReplies.timeout { rows[name] = nil }
+        for (name, row) in rows where now - row.usedAt > LongReplies.timeout || !isReachable(row.node) {
+            rows[name] = nil
+        }
     }
 }
 
@@ -140,10 +147,11 @@ final class LongReplyParts {
     }
 
     /// Takes the memory for all parts, once their length is known. Returns false if the next part has to wait for it.
-    /// Only reads wait, because the replies to writes are lost if they are not fetched in time.
+    /// The replies to writes go first, because they are lost if they are not fetched in time.
     func reserve(in memory: ReplyMemory) -> Bool {
-        guard share == nil, total > 0 else { return true }
-        guard read == nil || memory.mayFetch else { return false }
+        guard share == nil else { return true }
+        guard memory.mayFetch(forRead: read != nil) else { return false }
+        guard total > 0 else { return true }
         let length = min(total, Int(Int32.max))
         share = ReplyMemory.Share(length, at: .client, of: memory)
         bytes.reserveCapacity(length)

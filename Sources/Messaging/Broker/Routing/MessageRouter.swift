@@ -217,7 +217,11 @@ final class MessageRouter {
     func handle(_ message: ShardMessage) {
         switch message {
         case .request(let request): receive(request)
-        case .hub(let message): context.absence.deliver(message)
+        case .hub(let message):
+            if case .keys(_, .success(let outcome)) = message {
+                context.replyMemory.noteArrival(of: outcome, wasPosted: true)
+            }
+            context.absence.deliver(message)
         case .fromRedis(let message): context.hub.receiveFromRedis(message)
         case .keyBatch(let hub, let token, let partition, let batch, let deadline):
             context.relays[keys: partition]?.execute(batch, hub: hub, token: token, deadline: deadline)

@@ -130,6 +130,7 @@ extension RESPConnection {
         shard.readClock()
         shard.metrics.batches += 1
         if batch.isReadOnly { shard.metrics.batchesReadOnly += 1 }
+        shard.unread.memory.noteArrival(of: .replied(replies))
         answer(batch, with: replies)
         releaseInvalidations()
         return true

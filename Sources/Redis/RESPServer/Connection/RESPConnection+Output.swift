@@ -72,10 +72,11 @@ extension RESPConnection {
             stream.write(shard.delivery.joined(list))
             stream.flush()
         }
+        let capacity = output.bytes.capacity
         output.wasWritten()
         // Listeners share their messages, and have limits of their own.
         if !output.isWritable, isOpen, !isSubscriber, !client.has(.monitor) {
-            shard.unread.note(id, queued: stream.queuedBytes, written: size, at: shard.now)
+            shard.unread.note(id, queued: stream.queuedBytes, written: size, capacity: capacity, at: shard.now)
         }
         finishIfEnded()
         if pipeline.isHoldingBack || pipeline.hasRest { proceed() }
@@ -104,12 +105,12 @@ extension RESPConnection {
     /// Called at each tick while the node counts replies that this client has not read.
     func checkUnreadReplies() {
         shard.unread.note(id, queued: stream.queuedBytes, at: shard.now)
-        guard shard.unread.isInTheWay(id, at: shard.now) else {
+        guard shard.unread.isInTheWay(id) else {
             if pipeline.isHoldingBack { proceed() }
             return
         }
         shard.metrics.slowNormal += 1
-        note(.slow, "has stopped reading its replies, and the node needs their memory for those of other clients")
+        note(.slow, "has stopped reading its replies or is too slow, and other clients wait for their memory")
         close()
     }
 

@@ -158,7 +158,7 @@ struct KeyTests {
         // Replies of several clients at once are more than a frame holds, too.
         #expect(replies("SETRANGE key 19999999 x") == [":20000000\r\n", ":20000000\r\n"])
         let both = [other.execute("GETEX key PERSIST"), other.execute("GETEX key PERSIST")]
-        cluster.run(milliseconds: 10)
+        cluster.run(milliseconds: 50)
         MiniClient.deliver(cluster, clients)
         #expect(both.map { other.reply($0).utf8.count } == [20_000_013, 20_000_013])
     }

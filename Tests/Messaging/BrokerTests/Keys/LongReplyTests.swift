@@ -51,7 +51,7 @@ import Testing
     @Test(arguments: [100_000, 5_000_000], [true, false])
     func `a long read waits while a node has no memory for it, and other commands do not`(bytes: Int, atOwner: Bool) {
         #expect(reply("SETRANGE k \(bytes - 1) x") == ":\(bytes)\r\n")
-        let unread = ReplyMemory.Share(4 * LongReplyTests.limit, at: .client, of: memory(atOwner ? owner : other))
+        let unread = ReplyMemory.Share(2 * LongReplyTests.limit, at: .client, of: memory(atOwner ? owner : other))
         let asked = other.execute("GET k", isReadOnly: true)
         run(3000)
         #expect(reply("INCR n") == ":1\r\n" && reply("GET n", isReadOnly: true) == "$1\r\n1\r\n")
@@ -60,6 +60,42 @@ import Testing
         run()
         #expect(other.reply(asked).utf8.count == bytes + "$\(bytes)\r\n\r\n".utf8.count)
         #expect([owner, other].map { memory($0).bytes } == [0, 0])
+    }
+
+    @Test(arguments: [true, false])
+    func `a write waits while the owner's replies are overdrawn, and then runs once`(atOwner: Bool) {
+        let client = atOwner ? owner : other
+        let unread = ReplyMemory.Share(3 * LongReplyTests.limit, at: .client, of: memory(owner))
+        let asked = client.execute("INCR n")
+        run(3000)
+        #expect(client.keys[asked] == nil && reply("GET n", isReadOnly: true) == "$-1\r\n")
+        unread.bytes = 0
+        run()
+        #expect(client.reply(asked) == ":1\r\n" && reply("INCR n") == ":2\r\n")
+    }
+
+    @Test func `a write's long reply stays at the owner until the client's node has memory for it`() {
+        #expect(reply("SETRANGE k 1999999 x") == ":2000000\r\n")
+        let unread = ReplyMemory.Share(3 * LongReplyTests.limit, at: .client, of: memory(other))
+        let asked = other.execute("GETDEL k")
+        run(3000)
+        #expect(other.keys[asked] == nil && memory(owner).bytes >= 2_000_000)
+        unread.bytes = 0
+        run()
+        #expect(other.reply(asked).utf8.count == 2_000_012)
+        #expect([owner, other].map { memory($0).bytes } == [0, 0])
+    }
+
+    @Test func `the owner frees the replies that wait for a node which has died`() {
+        #expect(reply("SETRANGE k 1999999 x") == ":2000000\r\n")
+        let unread = ReplyMemory.Share(3 * LongReplyTests.limit, at: .client, of: memory(other))
+        other.execute("GETEX k PERSIST")
+        run()
+        #expect(memory(owner).bytes >= 2_000_000)
+        cluster.kill(other.number)
+        cluster.run(milliseconds: 4000)
+        #expect(memory(owner).bytes == 0)
+        unread.bytes = 0
     }
 
     @Test func `the keys grow only by the room that the owner has measured`() {

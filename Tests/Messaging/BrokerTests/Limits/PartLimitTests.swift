@@ -108,7 +108,7 @@ import Testing
         }
         var replies = LongReplies()
         func fetch(_ batch: ArraySlice<UInt8>, after seconds: UInt64) -> Int {
-            replies.expire(at: context.now + .seconds(seconds))
+            replies.expire(at: context.now + .seconds(seconds), isReachable: context.isReachable)
             return replies.part(for: read(batch), at: context.now + .seconds(seconds)).byteCount
         }
         let long = KeyOutcome.replied(Array(repeating: 0, count: 5 << 20))

@@ -29,7 +29,7 @@ extension RealProcesses {
         @Test(
             "under a memory limit, long replies are paced or refused, and no node dies",
             .enabled(if: Python.hasRedis, "needs Python with redis; see VENCEJO_PYTHON"),
-            arguments: Effort.of(["quick"], thorough: ["quick", "drill"])
+            arguments: Effort.of(["quick", "alone"], thorough: ["quick", "alone", "drill", "cluster"])
         )
         func longReplies(test: String) async throws {
             let result = try await Python.run("Redis/long_replies.py", [try Executable.vencejo(), test])
