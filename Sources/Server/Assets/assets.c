@@ -68,6 +68,9 @@ const unsigned char *vencejo_asset(const char *path) {
     FILE_AT("chat.html")
 #embed "chat.html"
     END
+    FILE_AT("cluster.toml")
+#embed "../../../cluster.toml"
+    END
     FILE_AT("outbox.js")
 #embed "outbox.js"
     END

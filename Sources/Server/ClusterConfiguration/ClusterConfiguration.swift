@@ -46,6 +46,8 @@ package struct ClusterConfiguration: Sendable, Equatable {
     package var resp = RESP()
     /// For each table with indexed environment variables, such as `namespace.0`, how the file names it.
     var variableTargets: [String: String] = [:]
+    /// The `VENCEJO_…` variables that belong to no section, and were ignored.
+    var foreignVariables: [String] = []
     /// Whether the file or the environment sets `auth.default_access`.
     var namesDefaultAccess = false
     /// The number of namespaces in the file and the environment, without the implied ones.

@@ -25,7 +25,9 @@ extension NodeService {
 
         let (storage, recovery) = try NodeStorage.open(setup) { inboxes.post(.flushed($0)) }
         parts.add(.log) { await storage.stop() }
-        for warning in warnings(setup, storage) { setup.logger.warning("\(warning)") }
+        if !setup.supervision.reportsWarnings {
+            for warning in warnings(setup, storage) { setup.logger.warning("\(warning)") }
+        }
 
         if let name = configuration.discoveryName, storage.members == nil, setup.joinsIfEmpty {
             setup.logger.notice("\(NodeReport.waitingToJoin(name))")
@@ -37,7 +39,8 @@ extension NodeService {
         let cluster = try await Systemd.whileWaitingForPeers { try await KnownCluster.find(setup, storage, mesh) }
 
         // From here on, the node can shut down cleanly.
-        let stopRequest = await StopRequest(setup.logger, handlesSignals: !setup.isBackupViewer)
+        let isEmbedded = setup.isBackupViewer || setup.supervision.handlesSignals
+        let stopRequest = await StopRequest(setup.logger, handlesSignals: !isEmbedded)
         let events = EventLog(setup)
         if let notice = cluster.restoreNotice { events.append(kind: "recovery", notice) }
         // A node that was removed from the cluster stops.

@@ -31,6 +31,7 @@ package enum NodeService {
         reload: ConfigurationReload? = nil,
         isBackupViewer: Bool = false,
         demo: ChatDemo? = nil,
+        supervision: Supervision = Supervision(),
         logger: Logger
     ) async throws {
         guard let own = configuration.node(id: name) else {
@@ -46,6 +47,7 @@ package enum NodeService {
             reload: reload,
             isBackupViewer: isBackupViewer,
             demo: demo,
+            supervision: supervision,
             logger: logger
         )
         defer { for log in setup.audit.all { log.flush() } }
@@ -86,6 +88,7 @@ package enum NodeService {
 
         setup.logger.notice("node is up", metadata: metadata(setup, backplane, listeners))
         Systemd.reportUp()
+        setup.supervision.onUp()
         let diagnostics = Task { await backplane.diagnostics.run() }
         let memory = Task { try await SpareMemory.release(backplane.log) { conditions.memorySlack } }
         let keys = Task { try await setup.tokens?.follow(setup.live, backplane.edges.first?.shard, setup.logger) }

@@ -45,6 +45,7 @@ final class NodeSetup: NodeStart {
     let isolation = Isolation()
     /// Nil unless `vencejo cluster` has started the node.
     let demo: ChatDemo?
+    let supervision: Supervision
     private let isFoundingGranted = Atomic(false)
     let usage = NodeUsage()
     let run = RunID(UInt64.random(in: 0...UInt64.max))
@@ -60,6 +61,7 @@ final class NodeSetup: NodeStart {
         reload: ConfigurationReload? = nil,
         isBackupViewer: Bool = false,
         demo: ChatDemo? = nil,
+        supervision: Supervision = Supervision(),
         logger: Logger
     ) throws {
         self.configuration = configuration
@@ -70,6 +72,7 @@ final class NodeSetup: NodeStart {
         self.reload = reload
         self.isBackupViewer = isBackupViewer
         self.demo = demo
+        self.supervision = supervision
         self.logger = logger
         tokens = try ClientTokens(configuration, live)
         certificates = try ClientCertificates(configuration, live)

@@ -9,7 +9,7 @@ struct Vencejo: AsyncParsableCommand {
         commandName: "vencejo",
         abstract: "A clustered message broker for WebSocket fleets that needs no Redis.",
         discussion: """
-            To try it, `vencejo cluster` runs every node of cluster.toml on this machine. In an incident, begin with \
+            To try it, `vencejo dev` runs one node, and `vencejo cluster` three. In an incident, begin with \
             `vencejo status`. If one disk is lost, use `join`; if most are, `recover`; if all are, or data was \
             deleted, `restore`; if a region is, `promote`.
 
@@ -20,8 +20,8 @@ struct Vencejo: AsyncParsableCommand {
             CommandGroup(
                 name: "Setup",
                 subcommands: [
-                    ClusterCommand.self, InitCommand.self, ConfigCommand.self, DoctorCommand.self, ServeCommand.self,
-                    BootstrapCommand.self, PostgresCommand.self,
+                    DevCommand.self, ClusterCommand.self, InitCommand.self, ConfigCommand.self, DoctorCommand.self,
+                    ServeCommand.self, BootstrapCommand.self, PostgresCommand.self,
                 ]
             ),
             CommandGroup(

@@ -139,12 +139,17 @@ package struct GatewayConfiguration: Sendable {
     /// The key that backends send in `X-API-Key`, or in `Authorization` as `apikey …`. If it is empty, the server API
     /// only answers on loopback.
     package var apiKey: [UInt8] = []
+    /// On loopback, the server API also answers calls without a key, as it does if it has none. For `vencejo dev`.
+    package var admitsKeylessCalls = false
     /// Errors of the server API are sent with status 200, as Centrifugo does, unless a request asks for real statuses.
     package var apiErrorsInBody = false
     package var pusherApps: [PusherApp] = []
     package var base64JSON = Base64JSON.auto
     /// The web pages that may connect.
     package var origins = OriginPatterns([])
+    /// A GET without an origin must name a host whose pages `origins` allows. Browsers send no origin to a page's own
+    /// host, and a foreign site can point its name at this machine (DNS rebinding). For `vencejo dev`.
+    package var checksHost = false
     /// At `/streams`, a room that was never used is not found, instead of being an empty stream.
     package var hasStrictStreams = false
     /// At `/streams`, clients may append, but not change a stream in a way that makes others' appends fail.

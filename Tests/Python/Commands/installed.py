@@ -93,8 +93,7 @@ def test_commands_find_the_installed_files_unless_others_are_named() -> None:
         run("events", **variable)
         assert node.login == f"Bearer {own}"
     assert "needs --key-file" not in run("backup check none --require-encryption", 1)
-    for line in "serve", "cluster --fresh":
-        assert run(line, 78).startswith("cluster.toml: No such file")
+    assert run("serve", 78).startswith("cluster.toml: No such file")
 
     Path("own").mkdir()
     Path("own/cluster.toml").write_text('node = [{id = "n1", data_dir = "data"}]')

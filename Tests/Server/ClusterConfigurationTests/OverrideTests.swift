@@ -68,10 +68,8 @@ import Testing
         let configuration = try SampleFile.load(environment)
         #expect(configuration.limits.maxConnections == 77)
         #expect(configuration.cluster.name == "vencejo", "the name of a link, not of the cluster")
-        let misspelt = [
-            "VENCEJO_PORTS": "tcp://10.0.0.12:8000", "VENCEJO_GATEWAY_PORT": "8000", "VENCEJO_NAME": "/web/x",
-            "VENCEJO_LIMITS_ENV_SIZE": "1", "VENCEJO_PORT_HTTP_TCP": "1", "VENCEJO_SERVICE": "x",
-        ]
+        #expect(!configuration.warnings.contains { $0.hasPrefix("ignoring") })
+        let misspelt = ["VENCEJO_GATEWAY_PORT": "8000", "VENCEJO_LIMITS_ENV_SIZE": "1"]
         environment.merge(misspelt) { $1 }
         // Docker sets all of these variables for a link.
         environment["VENCEJO_PORT"] = nil
@@ -81,6 +79,13 @@ import Testing
         } catch let error as ConfigurationError {
             #expect(error.problems.map(\.keyPath) == misspelt.keys.sorted())
         }
+    }
+
+    @Test("a variable that belongs to no section is only a warning, because it may be an application's")
+    func foreignVariables() throws {
+        let environment = ["VENCEJO_URL": "ws://localhost:8000", "VENCEJO_API_KEY": "x", "VENCEJO_PORTS": "tcp://a:1"]
+        let warnings = try SampleFile.load(environment).warnings
+        #expect(warnings.contains { $0.hasPrefix("ignoring VENCEJO_API_KEY, VENCEJO_PORTS, VENCEJO_URL: ") })
     }
 
     @Test("variables accept TOML syntax, and lists with spaces after their commas")

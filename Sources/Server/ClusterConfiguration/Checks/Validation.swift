@@ -453,6 +453,12 @@ extension ClusterConfiguration {
     package var settingWarnings: [String] {
         var warnings = redisWarnings + secretWarnings + apiKeyWarnings + WebhookWarnings(configuration: self).all
         warnings += openTelemetry.warnings
+        if !foreignVariables.isEmpty {
+            warnings.append(
+                "ignoring \(foreignVariables.joined(separator: ", ")): variables for settings are named "
+                    + "VENCEJO_<SECTION>_<KEY>, such as VENCEJO_AUTH_API_KEY"
+            )
+        }
         if limits.redirectAbove > 0, mode != .cluster || !gossips {
             warnings.append(
                 "limits.redirect_above = \(limits.redirectAbove): has no effect without gossip, which tells "

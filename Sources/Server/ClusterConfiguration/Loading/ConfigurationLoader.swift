@@ -34,9 +34,9 @@ extension ClusterConfiguration {
     /// Reads the file, applies overrides from the environment, and checks the result.
     ///
     /// An override is named `VENCEJO_<SECTION>_<KEY>`, for example `VENCEJO_LIMITS_MAX_SIZE=128KiB` or
-    /// `VENCEJO_HEARTBEAT_CRITICAL_PING_INTERVAL=2s`. For arrays of tables, see `TableArrays`. Unknown
-    /// variables of this form are errors, because they are probably misspelt settings. Variables that orchestrators
-    /// create are ignored.
+    /// `VENCEJO_HEARTBEAT_CRITICAL_PING_INTERVAL=2s`. For arrays of tables, see `TableArrays`. An unknown
+    /// key of a section is an error, because it is probably misspelt, and an unknown section is a warning. Variables
+    /// that orchestrators create are ignored.
     package static func load(
         path: String,
         environment: [String: String],
@@ -87,7 +87,7 @@ extension ClusterConfiguration {
         configuration.decodeNamespaces(arrays, &variables, &problems)
         configuration.overrideHeartbeats(&variables, &problems)
         configuration.variableTargets = variables.targets
-        variables.reportUnread(&problems)
+        configuration.foreignVariables = variables.reportUnread(&problems)
         // With incomplete values, these checks would only repeat problems that are already reported.
         if problems.problems.isEmpty { configuration.validate(for: reader, &problems) }
         guard problems.problems.isEmpty else { throw ConfigurationError(problems: problems.problems) }

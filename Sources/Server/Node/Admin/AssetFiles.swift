@@ -1,7 +1,9 @@
 import Assets
 
 /// The files that are compiled into the binary.
-enum AssetFiles {
+package enum AssetFiles {
+    /// The project's `cluster.toml`, with which `vencejo cluster` begins if there is none.
+    package static var starter: String { String(decoding: bytes("cluster.toml") ?? [], as: UTF8.self) }
     /// The page that `vencejo cluster` serves at `/`.
     static var chat: [UInt8] { bytes("chat.html") ?? [] }
     /// The JavaScript module that the gateway serves at `/outbox.js`.

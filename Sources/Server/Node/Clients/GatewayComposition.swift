@@ -37,6 +37,8 @@ extension GatewayConfiguration {
         quota = setup.quota
         clusterQuota = quotas.isUsed ? quotas : nil
         refusalLog = setup.refusalLog
+        admitsKeylessCalls = configuration.allAPIKeys.map(\.key.text) == [setup.supervision.optionalAPIKey]
+        checksHost = setup.supervision.checksHost
         files = [StaticFile(path: "/outbox.js", type: "text/javascript; charset=utf-8", body: AssetFiles.outbox)]
         setup.demo?.install(in: &self, under: configuration)
     }

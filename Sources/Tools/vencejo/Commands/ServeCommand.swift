@@ -58,6 +58,10 @@ struct ServeCommand: AsyncParsableCommand {
     @Flag(name: .long, help: .hidden)
     var demo = false
 
+    /// For `vencejo cluster`, which reports the start of all its nodes in a few lines.
+    @Flag(name: .long, help: .hidden)
+    var quietStart = false
+
     func run() async throws {
         #if !DEBUG
             // Dependencies are built with these checks. In this package, Package.swift turns them off.
@@ -81,7 +85,7 @@ struct ServeCommand: AsyncParsableCommand {
         }
         applyDataOption(to: &configuration)
         try ServeCommand.checkDefaults(configuration, directories: [configuration.nodes[index].dataDirectory])
-        LogThreshold.set(logLevel ?? Logger.Level(configuration.admin.logLevel))
+        LogThreshold.set(quietStart ? .warning : level(under: configuration))
         let format = configuration.admin.logFormat
         LoggingSystem.bootstrap { ThresholdLogHandler(label: $0, format: format) }
         let logger = Logger(label: name)
@@ -122,6 +126,10 @@ struct ServeCommand: AsyncParsableCommand {
         }
     }
 
+    private func level(under configuration: ClusterConfiguration) -> Logger.Level {
+        logLevel ?? Logger.Level(configuration.admin.logLevel)
+    }
+
     /// Applies `--data` to the nodes' data directories.
     private func applyDataOption(to configuration: inout ClusterConfiguration) {
         guard let data else { return }
@@ -134,10 +142,10 @@ struct ServeCommand: AsyncParsableCommand {
         async throws
     {
         let live = LiveSettings(configuration)
-        let explicit = logLevel
-        live.add(explicit == nil ? ["admin.log_level"] : []) { new in
-            { LogThreshold.set(explicit ?? Logger.Level(new.admin.logLevel)) }
-        }
+        live.add(logLevel == nil ? ["admin.log_level"] : []) { new in { LogThreshold.set(level(under: new)) } }
+        var supervision = Supervision()
+        supervision.reportsWarnings = quietStart
+        if quietStart { supervision.onUp = { LogThreshold.set(level(under: configuration)) } }
         let path = configurationOptions.path
         let directory = configuration.node(id: name)?.dataDirectory ?? ""
         let reload = ConfigurationReload(of: name, live, logger) {
@@ -150,7 +158,7 @@ struct ServeCommand: AsyncParsableCommand {
         let demo = demo ? ChatDemo(configuration) : nil
         // SIGHUP must be handled before the node starts, because it would kill the process.
         let hangups = await Hangup.stream()
-        let service = Task {
+        let service = Task { [supervision] in
             try await NodeService.run(
                 configuration: configuration,
                 node: name,
@@ -158,6 +166,7 @@ struct ServeCommand: AsyncParsableCommand {
                 live: live,
                 reload: reload,
                 demo: demo,
+                supervision: supervision,
                 logger: logger
             )
         }

@@ -67,18 +67,21 @@ actor TracePrinter {
     private func printRecords(upTo time: Timestamp) {
         let due = TraceRecord.inOrder(held.map(\.record).filter { $0.time <= time })
         held.removeAll { $0.record.time <= time }
-        for record in due { Output.line(json ? AdminJSON.encode(record) : line(record)) }
+        for record in due { Output.line(json ? AdminJSON.encode(record) : record.line(style)) }
     }
+}
 
-    private func line(_ record: TraceRecord) -> String {
+extension TraceRecord {
+    /// The record as a line for people.
+    func line(_ style: Style) -> String {
         func padded(_ text: String) -> String { text + String(repeating: " ", count: max(0, 12 - text.count)) }
-        let client = [record.user, record.via, record.address].compactMap { $0 }.joined(separator: " ")
-        let id = record.step == .committed ? record.messageID.map { "id \($0)" } : nil
+        let client = [user, via, address].compactMap { $0 }.joined(separator: " ")
+        let id = step == .committed ? messageID.map { "id \($0)" } : nil
         let cells: [String?] = [
-            TimeText.utc(record.time), record.node, padded(record.correlationID ?? "-"), padded(record.step.rawValue),
-            record.room, client.isEmpty ? nil : "[\(client)]", record.detail, id,
+            TimeText.utc(time), node, padded(correlationID ?? "-"), padded(step.rawValue), room,
+            client.isEmpty ? nil : "[\(client)]", detail, id,
         ]
         let text = PrintableText.of(cells.compactMap { $0 }.joined(separator: "  "))
-        return record.isProblem ? style.paint(text, .red) : text
+        return isProblem ? style.paint(text, .red) : text
     }
 }

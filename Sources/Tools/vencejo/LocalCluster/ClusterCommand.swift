@@ -13,8 +13,8 @@ struct ClusterCommand: AsyncParsableCommand {
         commandName: "cluster",
         abstract: "Run every node of cluster.toml on this machine, and supervise them.",
         discussion: """
-            Ctrl-C stops all nodes cleanly, a second one kills them. A node that dies is restarted; one that has left \
-            the cluster, or was stopped, is not.
+            If there is no cluster.toml, it writes one with three nodes. Ctrl-C stops all nodes cleanly, a second one \
+            kills them. A node that dies is restarted; one that has left the cluster, or was stopped, is not.
             """
     )
 
@@ -41,10 +41,11 @@ struct ClusterCommand: AsyncParsableCommand {
     @Flag(name: .long, help: "Delete the nodes' data first.")
     var fresh = false
 
-    @Option(name: .long, help: "Log level of the nodes, instead of the file's.")
-    var logLevel = "notice"
+    @Option(name: .long, help: "Log level of the nodes. Default: warning while a node starts, then notice.")
+    var logLevel: String?
 
     func run() async throws {
+        if configurationOptions.selectsNoFile { try writeStarter() }
         var configuration = try configurationOptions.loadToRun()
         // Each node would print the same refusal.
         if !fresh { try ServeCommand.checkDefaults(configuration, directories: directories(configuration)) }
@@ -64,7 +65,11 @@ struct ClusterCommand: AsyncParsableCommand {
         }
         if fresh { try deleteData(configuration) }
         let terminal = Terminal(interactive: !noTable && !killDemo)
-        var arguments = ["--config", path, "--log-level", logLevel]
+        var arguments = ["--config", path, "--log-level", logLevel ?? "notice"]
+        if logLevel == nil {
+            arguments.append("--quiet-start")
+            for warning in configuration.settingWarnings { terminal.line("warning: \(warning)") }
+        }
         if let data { arguments += ["--data", data] }
         if !noChat { arguments.append("--demo") }
         let reporter = ClusterReporter(configuration, terminal)
@@ -99,6 +104,15 @@ struct ClusterCommand: AsyncParsableCommand {
         signals.cancel()
         terminal.line("stopped")
         if code != .success { throw code }
+    }
+
+    /// The nodes and the other commands read the file, and the manual has the user extend it.
+    private func writeStarter() throws {
+        do { try TextFile.write(AssetFiles.starter, to: configurationOptions.path) } catch {
+            Output.error("vencejo: \(error). Run this in a folder that may hold the file and the nodes' data")
+            throw ExitCode.failure
+        }
+        Output.line("Wrote \(configurationOptions.path), with three nodes on this machine.")
     }
 
     private func directories(_ configuration: ClusterConfiguration) -> [String] {
@@ -210,12 +224,17 @@ struct ClusterReporter: Sendable {
     /// Returns the text that is shown when the cluster is ready: its addresses and some commands to try.
     static func welcome(_ configuration: ClusterConfiguration, milliseconds: Int64, hasChat: Bool) -> [String] {
         guard let first = configuration.nodes.first else { return [] }
-        let base = "\(first.host):\(first.gatewayPort)"
+        let base = hostAndPort(first.host, first.gatewayPort)
         var lines = ["", "ready after \(milliseconds) ms", ""]
-        for node in configuration.nodes {
-            let admin = AdminClient(configuration, node).map { "   admin http://\($0.host):\($0.port)/status" } ?? ""
-            lines.append("  \(node.id)   \(ClusterConfiguration.gatewayURL(of: node))\(admin)")
+        let rows = configuration.nodes.map { node in
+            let hasRedis = node.respPort != 0 && configuration.mode != .redis
+            return [
+                node.id, ClusterConfiguration.gatewayURL(of: node),
+                hasRedis ? "redis://\(hostAndPort(node.host, node.respPort))" : "-",
+                AdminClient(configuration, node).map { "http://\($0)/" } ?? "-",
+            ]
         }
+        lines += TextTable.format([["node", "browsers", "Redis clients", "console"]] + rows).map { "  " + $0 } + [""]
         if hasChat { lines.append("  demo chat     http://\(base)/") }
         lines += [
             "  plain JSON    ws://\(base)/ws",

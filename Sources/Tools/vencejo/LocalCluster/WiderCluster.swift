@@ -1,17 +1,10 @@
 import ClusterConfiguration
 import CommandKit
-import Glibc
 
 /// Extends a configuration file with more nodes on this machine. The new file is the old one with additional tables.
 enum WiderCluster {
     /// The maximum number of nodes. More are of no use for a trial on one machine.
     static let nodesMax = 32
-
-    struct Failure: Error, CustomStringConvertible {
-        let description: String
-
-        init(path: String) { description = "cannot write \(path): \(String(cString: strerror(errno)))" }
-    }
 
     /// Returns `text` with additional `[[node]]` tables, so that there are `count` nodes in total. Ports continue in
     /// the steps between the last two nodes. Names and zones continue by number and letter.
@@ -70,9 +63,7 @@ enum WiderCluster {
         try DirectoryTree.make(directory)
         let wider = "\(directory)/cluster.toml"
         let lines = text(try ClusterConfiguration.readFile(path), configuration.nodes, count: count)
-        guard let file = fopen(wider, "we") else { throw Failure(path: wider) }
-        let written = fwrite(Array(lines.utf8), 1, lines.utf8.count, file)
-        guard fclose(file) == 0, written == lines.utf8.count else { throw Failure(path: wider) }
+        try TextFile.write(lines, to: wider)
         return wider
     }
 }

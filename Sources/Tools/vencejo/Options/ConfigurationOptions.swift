@@ -9,7 +9,7 @@ struct ConfigurationOptions: ParsableArguments {
         name: .long,
         help: """
             The configuration file. Default: $VENCEJO_CONFIG, else ./cluster.toml, else (except for serve and cluster) \
-            /etc/vencejo/cluster.toml.
+            /etc/vencejo/cluster.toml. Commands that connect to nodes also find a running `vencejo dev`.
             """
     )
     var config: String?
@@ -25,6 +25,9 @@ struct ConfigurationOptions: ParsableArguments {
 
     /// The file that `loadToRun` reads.
     var path: String { config ?? ConfigurationOptions.impliedPath ?? "cluster.toml" }
+
+    /// Neither the option, the environment nor the working directory selects a file.
+    var selectsNoFile: Bool { config == nil && ConfigurationOptions.impliedPath == nil }
 
     /// Nothing selects a file, so `load` takes that of the node which is installed on this machine.
     private var defaultsToInstallation: Bool { ConfigurationOptions.selectsInstallation(config) }
@@ -47,6 +50,9 @@ struct ConfigurationOptions: ParsableArguments {
     /// node, and `.command` for one that only connects to nodes. Prints errors to standard error and exits with code 78
     /// (`EX_CONFIG` of sysexits.h).
     func load(for reader: ClusterConfiguration.Reader = .command) throws -> ClusterConfiguration {
+        if reader == .command, let folder = try devFolder() {
+            return try read(folder.configuration, for: reader, environment: [:])
+        }
         ConfigurationOptions.adoptVariables(for: config)
         guard defaultsToInstallation else { return try read(path, for: reader) }
         var configuration = try read(Installation.configuration, for: reader)
@@ -57,9 +63,38 @@ struct ConfigurationOptions: ParsableArguments {
     /// The same for a command that runs nodes. It never turns to the installation, whose data belong to the unit.
     func loadToRun() throws -> ClusterConfiguration { try read(path, for: .node) }
 
-    private func read(_ path: String, for reader: ClusterConfiguration.Reader) throws -> ClusterConfiguration {
+    /// The `vencejo dev` that a command is meant for, if any. One that was started in this directory takes precedence
+    /// over the directory's file, and any takes precedence over the installation. A file that the user names wins.
+    private func devFolder() throws -> DevFolder? {
+        // The container image names the installed file.
+        let named =
+            config ?? ProcessEnvironment.all["VENCEJO_CONFIG"].flatMap { Installation.isConfiguration($0) ? nil : $0 }
+        guard named == nil else { return nil }
+        let running = DevFolder.running
+        let local = running.filter(\.isFromHere)
+        let candidates = local.isEmpty && selectsNoFile ? running : local
+        guard candidates.count <= 1 else {
+            Output.error("vencejo: `vencejo dev` is running \(candidates.count) times. Choose one with:")
+            for folder in candidates {
+                let port = try read(folder.configuration, for: .command, environment: [:]).nodes[0].gatewayPort
+                Output.error("  --config \(folder.configuration)    # on port \(port)")
+            }
+            throw ExitCode(64)
+        }
+        if !candidates.isEmpty, !selectsNoFile || Installation.exists {
+            let other = selectsNoFile ? Installation.configuration : path
+            Output.error("vencejo: using the running `vencejo dev`; for the other nodes, add --config \(other)")
+        }
+        return candidates.first
+    }
+
+    private func read(
+        _ path: String,
+        for reader: ClusterConfiguration.Reader,
+        environment: [String: String] = ProcessEnvironment.all
+    ) throws -> ClusterConfiguration {
         do throws(ConfigurationError) {
-            return try ClusterConfiguration.load(path: path, environment: ProcessEnvironment.all, for: reader)
+            return try ClusterConfiguration.load(path: path, environment: environment, for: reader)
         } catch {
             Output.error("\(error)")
             if !path.hasPrefix("/"), !DirectoryTree.hasWorkingDirectory {
@@ -70,6 +105,11 @@ struct ConfigurationOptions: ParsableArguments {
                 Output.error(Installation.advice)
             } else if access(path, F_OK) != 0, config == nil {
                 Output.error("Run in the directory of cluster.toml, or name the file with --config.")
+                Output.error(
+                    "To begin without a file, run one node with `vencejo dev`, or three with `vencejo cluster`."
+                )
+            } else if error.problems.contains(where: \.wantsAnyPort) {
+                Output.error("For a node on ports that the system chooses, run: vencejo dev --free-ports")
             }
             throw ExitCode(78)
         }
@@ -83,5 +123,11 @@ struct ConfigurationOptions: ParsableArguments {
             Output.error("\(error)")
             throw ExitCode(78)
         }
+    }
+}
+
+extension ConfigurationProblem {
+    fileprivate var wantsAnyPort: Bool {
+        keyPath.lowercased().hasSuffix("gateway_port") && ["0", "\"0\""].contains(value)
     }
 }

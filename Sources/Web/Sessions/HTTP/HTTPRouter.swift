@@ -26,7 +26,7 @@ struct HTTPRouter {
             prefixed.index.longestMatch(of: head.rawPath).map { prefixed.routes[$0] }
             ?? routes.first { $0.matches(head) }
         request.answerRefusal = route?.answerRefusal
-        guard admits(request, to: route), admitsPage(request) else { return }
+        guard admits(request, to: route), admitsPage(request), admitsHost(request) else { return }
         if head.method == .options { return answerOptions(request, route) }
         guard let route else {
             let paths = routes.map(\.name).joined(separator: ", ")
@@ -99,6 +99,22 @@ struct HTTPRouter {
             "this origin is not allowed: auth.origins does not list it",
             as: .origin,
             because: "auth.origins does not list \(origin.prefix(255)), the origin of its page"
+        )
+        return false
+    }
+
+    /// See `GatewayConfiguration.checksHost`.
+    private func admitsHost(_ request: HTTPRequest) -> Bool {
+        guard request.edge.configuration.checksHost, request.head.method == .get, request.origin == nil,
+            let host = request.head.fields.first("host")
+        else { return true }
+        let origins = request.edge.configuration.origins
+        if ["http://", "https://"].contains(where: { origins.allows(ArraySlice($0.utf8) + host) }) { return true }
+        request.refuse(
+            .forbidden,
+            "this host is not allowed: use localhost, or list its origin in auth.origins",
+            as: .origin,
+            because: "auth.origins has no origin with the host \(String(decoding: host.prefix(255), as: UTF8.self))"
         )
         return false
     }

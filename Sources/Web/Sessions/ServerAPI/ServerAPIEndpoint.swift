@@ -30,7 +30,7 @@ struct ServerAPIEndpoint {
         guard request.head.isChunked || request.head.contentLength != nil else {
             return request.refuse(.lengthRequired, "Content-Length is missing")
         }
-        let isKeyless = edge.apiKeys.isEmpty
+        let isKeyless = edge.apiKeys.isEmpty || edge.configuration.admitsKeylessCalls && APIKey(request.head) == nil
         guard hasKey || isKeyless && request.connection.stream.isFromLoopback else {
             let reason =
                 isKeyless
