@@ -27,7 +27,7 @@ struct HistoryCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        let client = try await address.connect()
+        let client = try await address.connect(to: .read, room)
         do {
             var page = try await client.history(room, limit: limit, reverse: true)
             let top = page.top

@@ -28,7 +28,7 @@ struct PublishCommand: AsyncParsableCommand {
     @OptionGroup var address: ClusterAddress
 
     func run() async throws {
-        let client = try await address.connect()
+        let client = try await address.connect(to: .publish, room)
         do {
             // Text from a file may begin with a byte order mark.
             let payload = PayloadForm.asJSON(JSONScanner.withoutByteOrderMark(Array(text.utf8)[...]))

@@ -47,7 +47,7 @@ struct SubscribeCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        let client = try await address.connect()
+        let client = try await address.connect(to: .read, room)
         var options = SubscriptionOptions()
         if fromStart { options.start = .beginning }
         if let from { options.start = .after(RoomPosition(epoch: try await startEpoch(client), offset: from)) }

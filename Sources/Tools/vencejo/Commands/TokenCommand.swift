@@ -1,9 +1,6 @@
 import ArgumentParser
 import ClusterConfiguration
 import CommandKit
-import EventLoops
-import JSON
-import Tokens
 
 /// `vencejo token`: makes a token for a client, to try things out. In production, backends make them.
 struct TokenCommand: ParsableCommand {
@@ -32,25 +29,12 @@ struct TokenCommand: ParsableCommand {
     }
 
     func run() throws {
-        let configuration = try configurationOptions.load()
-        let secret = configuration.auth.tokenSecret
-        guard !secret.isEmpty else {
+        let auth = try configurationOptions.load().auth
+        guard !auth.tokenSecret.isEmpty else {
             Output.error("vencejo: auth.token_secret is empty: set it, or VENCEJO_AUTH_TOKEN_SECRET")
             throw ExitCode(78)
         }
-        Output.line(try TokenKeys.sign(claims(configuration.auth), secret: secret.text))
-    }
-
-    private func claims(_ auth: ClusterConfiguration.Auth) -> [UInt8] {
-        let now = WallClock.now() / 1000
-        var members = ["\"iat\":\(now)"]
-        if ttl > 0 { members.append("\"exp\":\(now + UInt64(ttl))") }
-        if let user { members.append("\"sub\":\(json: user)") }
-        if !auth.tokenAudience.isEmpty { members.append("\"aud\":\(json: auth.tokenAudience)") }
-        if !auth.tokenIssuer.isEmpty { members.append("\"iss\":\(json: auth.tokenIssuer)") }
-        if !rooms.isEmpty { members.append("\"channels\":\(json: rooms)") }
-        if let subscription { members.append("\"channel\":\(json: subscription)") }
-        if !roles.isEmpty { members.append("\(json: auth.tokenRoles):\(json: roles)") }
-        return Array("{\(members.joined(separator: ","))}".utf8)
+        let claims = ClientClaims(ttl: ttl, user: user, roles: roles, rooms: rooms, subscription: subscription)
+        Output.line(try claims.signed(for: auth))
     }
 }

@@ -1,10 +1,11 @@
 import AdminClient
 import ArgumentParser
+import ClientProtocol
 import ClusterConfiguration
 import CommandKit
 import VencejoClient
 
-/// The URLs of the nodes that a client command connects to.
+/// The nodes that a client command connects to, and its credentials.
 struct ClusterAddress: ParsableArguments {
     @Option(
         name: .long,
@@ -12,7 +13,10 @@ struct ClusterAddress: ParsableArguments {
     )
     var url: [String] = []
 
-    @Option(name: .long, help: "A user's token, if the nodes require one. See: vencejo token --help.")
+    @Option(
+        name: .long,
+        help: "Act as the user of this token. Default: a token for just this room, signed with auth.token_secret."
+    )
     var token: String?
 
     @OptionGroup var configurationOptions: ConfigurationOptions
@@ -21,16 +25,19 @@ struct ClusterAddress: ParsableArguments {
         if token?.isEmpty == true { throw ValidationError("--token must not be empty") }
     }
 
-    /// The URLs, in the order in which they are tried.
-    func urls() throws -> [String] {
-        url.isEmpty ? try configurationOptions.load().gatewayURLs : url
-    }
-
-    /// Returns a connected client. If no node answers, prints what to try and exits with code 1.
-    func connect() async throws -> VencejoClient {
-        let urls = try urls()
+    /// Returns a client that is connected for one purpose. If no node accepts it, prints what to try and exits with
+    /// code 1.
+    func connect(to capability: ClientClaims.Capability, _ room: String) async throws -> VencejoClient {
+        // A URL may lead anywhere, so it only gets the credentials of a file that is named with it.
+        let configuration = url.isEmpty || configurationOptions.config != nil ? try configurationOptions.load() : nil
+        let urls = url.isEmpty ? configuration?.gatewayURLs ?? [] : url
         var settings = ClientSettings()
         settings.token = token
+        if token == nil, let auth = configuration?.auth, !auth.tokenSecret.isEmpty {
+            // It names no user, so that the command cannot pass for one of the application's.
+            let claims = ClientClaims(ttl: 600, grant: (capability, room))
+            settings.getToken = { try claims.signed(for: auth) }
+        }
         do {
             return try await VencejoClient.connect(urls, settings: settings)
         } catch let failure as ClientFailure {
@@ -47,7 +54,20 @@ struct ClusterAddress: ParsableArguments {
                 throw ExitCode(64)
             default: Output.error("vencejo: \(FailureText.describe(failure))")
             }
+            if settings.token == nil, settings.getToken == nil, failure.isUnauthorized {
+                Output.error("Pass --token, or use --config with a configuration that has auth.token_secret.")
+            }
             throw ExitCode.failure
+        }
+    }
+}
+
+extension ClientFailure {
+    fileprivate var isUnauthorized: Bool {
+        switch self {
+        case .server(let code, _, _): code == ClientError.unauthorized.code
+        case .unreachable(let reason): reason.contains(" answers 401")
+        default: false
         }
     }
 }

@@ -124,6 +124,35 @@ extension RealProcesses {
         }
 
         @Test(
+            "publish, subscribe and history sign their own token, but never for a URL without a named configuration",
+            .timeLimit(.minutes(3))
+        )
+        func ownToken() async throws {
+            var options = ProcessCluster.Options()
+            options.nodes = 1
+            options.mode = "standalone"
+            options.sections = """
+                [auth]
+                token_secret = "0123456789abcdef0123456789abcdef"
+                token_audience = "chat"
+                token_issuer = "shop"
+                stage = "upgrade"
+                """
+            try await ProcessCluster.run(options) { cluster in
+                try await cluster.startAndAwaitReady()
+                for room in ["$private[*]", "inbox#ann"] {
+                    _ = try await cluster.succeed(["publish", room, "7"])
+                    #expect(try await cluster.succeed(["history", room]).contains("1\t7"))
+                    let read = try await cluster.succeed(["subscribe", room, "--from-start", "--count", "1"])
+                    #expect(read.contains("1\t7"))
+                }
+                let url = "ws://127.0.0.1:\(cluster.nodes[0].gateway)"
+                let stranger = try await Executable.run(["history", "inbox#ann", "--url", url])
+                #expect(stranger.exit == .code(1) && stranger.lines.joined().contains("--token"), "\(stranger.lines)")
+            }
+        }
+
+        @Test(
             "log check tells a good log from a damaged one, and refuses a log in use or a directory without one",
             .timeLimit(.minutes(3))
         )
