@@ -14,8 +14,6 @@ package struct HubSettings: Sendable {
     /// The names by which Redis clients know the rooms.
     package var channelNames = ChannelNames()
     package var maxSessions = 100_000
-    /// The limit for realtime clients. Redis clients have `RESPSettings.subscriptions`.
-    package var subscriptionsPerSession = 128
     /// The limit for the subscriptions of all sessions of the node.
     package var maxSubscriptions = 2_000_000
     /// The node's shared count of subscriptions. Nil if the hub is on its own.

@@ -109,8 +109,6 @@ extension HubSettings {
         self.init(shard: shard, map: map, namespaces: NamespaceTable(configuration))
         // The reader of a durable stream can need sessions for its feed, its member, and that of its last poll.
         maxSessions = 3 * configuration.limits.maxConnections + 1
-        // The client edge applies `limits.rooms_per_connection`, which reloads.
-        subscriptionsPerSession = .max
         maxSubscriptions = configuration.limits.subscriptions
         maxPatterns = configuration.resp.maxPatterns
         channelNames = ChannelNames(configuration)

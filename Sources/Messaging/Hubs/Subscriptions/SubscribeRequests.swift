@@ -54,9 +54,6 @@ final class SubscribeRequests {
             guard options.takesOver else { return fail(.alreadySubscribed) }
             return replace(row: row, with: accept(token, in: room, options))
         }
-        // The RESP server has its own limit for Redis clients.
-        let isWithinLimit = registry.subscriptionCount(of: session.slot) < context.settings.subscriptionsPerSession
-        guard options.isCounted || isWithinLimit else { return fail(.tooManySubscriptions) }
         if Growth.subscription.isRefused(at: context.memory), !name.isHidden, !ConsumerName.isInternal(options.consumer)
         {
             return fail(.noMemory(.subscription))

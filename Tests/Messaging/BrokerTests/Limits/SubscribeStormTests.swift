@@ -155,7 +155,7 @@ import Testing
 
     @Test("subscribes time out in all rooms, even if there are more of them than a tick looks at")
     func manyRooms() {
-        let scene = HubScene { ($0.workLimit, $0.subscriptionsPerSession) = (5000, 5000) }
+        let scene = HubScene { $0.workLimit = 5000 }
         func refusals() -> Int { scene.hub.directives.count { if case .subscribed = $0 { true } else { false } } }
         for number in 0..<3000 { scene.hub.subscribe(scene.token, room: RoomName("r\(number)"), options: resuming) }
         scene.wait(milliseconds: 2000)

@@ -106,7 +106,6 @@ import Testing
     func manyRooms() throws {
         var settings = HubSettings(map: PartitionMap(partitions: 1, shards: 1), namespaces: NamespaceTable([]))
         settings.maxSessions = 1
-        settings.subscriptionsPerSession = 2000
         let hub = Hub(settings: settings, now: .zero)
         let session = try #require(hub.openSession())
         for number in 0..<UInt64(1200) {

@@ -38,17 +38,16 @@ import Testing
         }
     }
 
-    @Test("a Redis client may be in more rooms than a realtime client")
+    @Test("a Redis client in many rooms is counted and served in those that it has not left")
     func redisSubscriptions() throws {
-        let cluster = try MiniCluster(adjust: { $0.hub.subscriptionsPerSession = 2 })
+        let cluster = try MiniCluster()
         cluster.run(milliseconds: 500)
         let (redis, other) = (MiniClient(cluster, on: 1), MiniClient(cluster, on: 1))
         for number in 1...100 { redis.subscribe("\(number)", SubscribeOptions(isCounted: true)) }
-        for number in 1...3 { other.subscribe("\(number)") }
+        for number in 1...2 { other.subscribe("\(number)") }
         cluster.run(milliseconds: 50)
         MiniClient.deliver(cluster, [redis, other])
         for number in 1...100 { #expect(isIn(redis, "\(number)")) }
-        #expect(isRefused(other, "3", .tooManySubscriptions))
         for number in stride(from: 1, through: 100, by: 3) { redis.unsubscribe("\(number)") }
         let publishes = (1...100).map { other.publishCounted("\($0)", "hello") }
         cluster.run(milliseconds: 50)

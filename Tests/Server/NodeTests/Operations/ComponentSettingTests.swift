@@ -48,10 +48,7 @@ import Tokens
         expectEqual([edge.maxConnections, edge.redirectAbove, edge.reservedConnections], [101, 51, 11])
         expectEqual([edge.roomsPerConnection, edge.historyPage, edge.roomNameBytes], [5, 6, 20])
         #expect(edge.upgradeRate == RateLimit(perSecond: 4, burst: 4))
-        expectEqual(
-            [hub.maxSessions, hub.subscriptionsPerSession, hub.historyLimit, hub.maxPatterns],
-            [311, .max, 6, 8]
-        )
+        expectEqual([hub.maxSessions, hub.historyLimit, hub.maxPatterns], [311, 6, 8])
         expectEqual([resp.maxClients, resp.patternsPerConnection, resp.channelBytes], [7, 8, 24])
         #expect(resp.idleTimeout == 9)
         let raft: [[Int]] = [core.dataRaft, core.controlRaft].map {
