@@ -39,4 +39,8 @@ package struct ClientError: Error, Equatable, Sendable {
         internalError, unauthorized, unknownChannel, permissionDenied, methodNotFound, alreadySubscribed, limitExceeded,
         badRequest, notAvailable, tokenExpired, expired, tooManyRequests, unrecoverablePosition, concurrentPagination,
     ]
+
+    package static func badRequest(because reason: String) -> ClientError {
+        ClientError(code: badRequest.code, message: "\(badRequest.message): \(reason)")
+    }
 }

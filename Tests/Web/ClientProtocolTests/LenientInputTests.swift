@@ -43,7 +43,8 @@ import Testing
     @Test("/ws takes other letter case only if the message would be invalid otherwise")
     func plain() throws {
         let own = try PlainMessage.decode(slice(#"{"content":1,"user":2,"type":null,"Type":"chat"}"#))
-        #expect(own.message == .message(content: slice("1"), user: slice("2"), room: nil))
+        let extra = PlainMessage.Extra(name: slice("Type"), value: slice(#""chat""#))
+        #expect(own.message == .message(content: slice("1"), user: slice("2"), room: nil, extras: [extra]))
         #expect(try PlainMessage.decode(slice(#"{"Type":"Join","Room":"A"}"#)).message == .join(room: slice("A")))
     }
 

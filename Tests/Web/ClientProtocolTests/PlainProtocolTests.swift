@@ -10,7 +10,7 @@ struct PlainProtocolTests {
 
     @Test("content and user are broadcast as type, content and user")
     func broadcast() throws {
-        guard case .message(let content, let user, nil) = try decode(#"{"content":"hi \u0041","user":{"id": 7}}"#)
+        guard case .message(let content, let user, nil, []) = try decode(#"{"content":"hi \u0041","user":{"id": 7}}"#)
         else {
             Issue.record("not a message")
             return
@@ -41,18 +41,39 @@ struct PlainProtocolTests {
         #expect(try decode(#"{"type":"pong"}"#) == .pong)
     }
 
-    @Test("invalid messages get an error, and invalid JSON throws")
-    func refusals() throws {
-        for text in [
-            "{}", "[]", "1", "null", #"{"content":1}"#, #"{"user":1}"#, #"{"type":"join"}"#,
-            #"{"type":"leave","room":""}"#,
-            #"{"type":1,"content":1,"user":1}"#, #"{"type":"join","room":"a\nb"}"#, #"{"type":"join","room":7}"#,
-            #"{"content":1,"user":2,"id":{}}"#, #"{"content":1,"user":2,"id":-1}"#,
-            #"{"content":\#(nested(65)),"user":2}"#,
-        ] {
-            #expect(try decode(text) == .invalid(.badRequest), "\(text)")
+    @Test("the application's own members are passed on, before the user and the room")
+    func extras() throws {
+        let text = #"{"reply_to":7,"id":1,"room":"r","user":"a","User":"b","content":1,"a\"\u0062":{"c": [null]}}"#
+        guard case .message(let content, let user, let room, let extras) = try decode(text) else {
+            Issue.record("not a message")
+            return
         }
-        #expect(try decode(#"{"type":"dance"}"#) == .invalid(.methodNotFound))
+        let sent = encoded {
+            PlainEncoder.appendMessage(content: content, user: user, room: room, extras: extras, to: &$0)
+        }
+        let own = #""reply_to":7,"User":"b","a\"b":{"c": [null]}"#
+        #expect(sent == #"{"type":"message","content":1,\#(own),"user":"a","room":"r"}"#)
+        #expect(PlainAttribution.correct(slice(sent), user: slice("a"), room: slice("r")) == slice(sent))
+        #expect(try decode(#"{"type":"ping","unread":\#(nested(65))}"#) == .ping)
+    }
+
+    @Test("the error for an invalid message names the member, and invalid JSON throws")
+    func refusals() throws {
+        let reasons = [
+            "{}": "content is missing", #"{"user":1}"#: "content is missing", #"{"content":1}"#: "user is missing",
+            "[]": "send a JSON object", "1": "send a JSON object", "null": "send a JSON object",
+            #"{"type":"join"}"#: "room is missing", #"{"type":"leave"}"#: "room is missing",
+            #"{"type":"leave","room":""}"#: "room must", #"{"type":"join","room":"a\nb"}"#: "room must",
+            #"{"type":"join","room":7}"#: "room must", #"{"type":1,"content":1,"user":1}"#: "type must",
+            #"{"content":1,"user":2,"id":{}}"#: "id must", #"{"content":1,"user":2,"id":-1}"#: "id must",
+            #"{"content":\#(nested(65)),"user":2}"#: "content must not be nested",
+            #"{"content":1,"user":2,"meta":\#(nested(65))}"#: #""meta" must not be nested"#,
+        ]
+        func error(_ text: String) throws -> String {
+            if case .invalid(let error) = try decode(text) { "\(error.code) \(error.message)" } else { "accepted" }
+        }
+        for (text, reason) in reasons { #expect(try error(text).hasPrefix("107 bad request: \(reason)"), "\(text)") }
+        #expect(try error(#"{"type":"dance"}"#).hasPrefix("104 method not found: type must be message, join"))
         for text in [
             "", "{", "{}{}", #"{"content":1,"user":2} x"#, #"{"content":1,"content":2,"user":3}"#, "{\"room\":n}",
         ] {

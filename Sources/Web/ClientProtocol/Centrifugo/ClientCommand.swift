@@ -55,7 +55,7 @@ extension ClientCommand {
     static let missingID = ClientCommand(id: 0, refusedBecause: "a command needs an id, a whole number from 1")
 
     init(id: UInt32, refusedBecause reason: String) {
-        self.init(id: id, method: .invalid(ClientError(code: 107, message: "bad request: " + reason)))
+        self.init(id: id, method: .invalid(.badRequest(because: reason)))
     }
 }
 

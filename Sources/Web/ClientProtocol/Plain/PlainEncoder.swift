@@ -8,10 +8,16 @@ package enum PlainEncoder {
         content: ArraySlice<UInt8>,
         user: ArraySlice<UInt8>,
         room: ArraySlice<UInt8>? = nil,
+        extras: [PlainMessage.Extra] = [],
         to out: inout [UInt8]
     ) {
         var object = open("message", &out)
         object.value("content", content, &out)
+        // `user` and `room` come last, so they win in parsers that ignore letter case.
+        for extra in extras {
+            object.name(text: extra.name, &out)
+            JSONWriter.append(value: extra.value, to: &out)
+        }
         object.value("user", user, &out)
         if let room { object.text("room", room, &out) }
         object.end(&out)

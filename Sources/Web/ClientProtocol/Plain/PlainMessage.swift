@@ -12,11 +12,12 @@ import JSON
 ///     {"type": "join", "room": "r"}   {"type": "leave", "room": "r"}
 ///     {"type": "ping"}                {"type": "pong"}
 ///
-/// C and U are any JSON values and are passed on unchanged. Both are required.
+/// C and U are any JSON values and are passed on unchanged. Both are required. Other members of a
+/// message, except `id`, are passed on too.
 ///
 /// Server to client:
 ///
-///     {"type": "message", "content": C, "user": U}                exactly these members, plus "room" in a room
+///     {"type": "message", "content": C, "user": U}                plus the sender's members, and "room" in a room
 ///     {"type": "joined", "room": "r"}   {"type": "left", "room": "r"}
 ///     {"type": "pong"}                  {"type": "ping"}
 ///     {"type": "ack", "id": …}          with "offset" and "epoch" where the room has positions
@@ -26,13 +27,20 @@ import JSON
 /// other JSON that a backend publishes, so existing publishers and readers of such a server's channels need no change.
 package enum PlainMessage: Equatable, Sendable {
     /// A message to a room, or to everyone if `room` is nil. `content` and `user` are raw JSON.
-    case message(content: ArraySlice<UInt8>, user: ArraySlice<UInt8>, room: ArraySlice<UInt8>?)
+    case message(content: ArraySlice<UInt8>, user: ArraySlice<UInt8>, room: ArraySlice<UInt8>?, extras: [Extra] = [])
     case join(room: ArraySlice<UInt8>)
     case leave(room: ArraySlice<UInt8>)
     case ping
     case pong
     /// JSON that is not a valid message. Answer with the error.
     case invalid(ClientError)
+
+    /// A member that the application has added to a message.
+    package struct Extra: Equatable, Sendable {
+        let name: ArraySlice<UInt8>
+        /// Raw JSON.
+        let value: ArraySlice<UInt8>
+    }
 
     /// Decodes one frame. `id` is the raw JSON of the message's id, or empty. Slices share the storage of `frame`.
     /// Throws if the frame is not exactly one JSON value.
@@ -58,7 +66,7 @@ package enum PlainMessage: Equatable, Sendable {
                     try members.member(name, &reader)
                 }
                 try reader.scanner.expectEnd()
-                return .success((members.finish(isBad: reader.isBad || !isObject), members.id))
+                return .success((isObject ? members.finish() : .notAnObject, members.id))
             } catch {
                 return .failure(error)
             }
@@ -92,35 +100,70 @@ private struct PlainMembers {
     private var content: ArraySlice<UInt8>?
     private var user: ArraySlice<UInt8>?
     private var room: ArraySlice<UInt8>?
+    private var extras: [PlainMessage.Extra] = []
+    /// What is wrong with the first invalid member of the protocol.
+    private var problem: String?
+    /// The same for the extras, which only matter in a message.
+    private var problemOfExtras: String?
 
     init(limits: ClientProtocolLimits) { self.limits = limits }
 
+    private var depthRule: String { "must not be nested more than \(limits.depth) levels deep" }
+
     mutating func member(_ name: MemberName, _ reader: inout FieldReader) throws(JSONError) {
+        reader.isBad = false
         switch name {
-        case "type": if try !reader.skipNull() { kind = Kind(rawValue: try reader.keyword()) ?? .unknown }
-        case "content": content = try reader.raw()
-        case "user": user = try reader.raw()
-        case "room": if try !reader.skipNull() { room = try reader.channel(limit: limits.channel) }
+        case "type":
+            if try !reader.skipNull() { kind = Kind(rawValue: try reader.keyword()) ?? .unknown }
+            if reader.isBad { note("type must be a string") }
+        case "content":
+            content = try reader.raw()
+            if reader.isBad { note("content \(depthRule)") }
+        case "user":
+            user = try reader.raw()
+            if reader.isBad { note("user \(depthRule)") }
+        case "room":
+            if try !reader.skipNull() { room = try reader.channel(limit: limits.channel) }
+            if reader.isBad { note("room must be a string of 1 to \(limits.channel) bytes without control characters") }
         case "id":
             let value = try reader.scanner.value()
-            let isID =
-                value.range.count <= limits.name && (value.kind == .string || reader.scanner.unsigned(value) != nil)
-            if isID { id = reader.slice(value.range) } else if value.kind != .null { reader.isBad = true }
-        default: try reader.skip()
+            if value.range.count <= limits.name, value.kind == .string || reader.scanner.unsigned(value) != nil {
+                id = reader.slice(value.range)
+            } else if value.kind != .null {
+                note("id must be a non-negative integer, or a string of up to \(limits.name) bytes with its quotes")
+            }
+        default:
+            extras.append(PlainMessage.Extra(name: reader.text(name), value: try reader.raw()))
+            if reader.isBad {
+                problemOfExtras = problemOfExtras ?? "\(json: String(name.text.prefix(40))) \(depthRule)"
+            }
         }
     }
 
-    func finish(isBad: Bool) -> PlainMessage {
-        if isBad { return .invalid(.badRequest) }
+    private mutating func note(_ text: String) { problem = problem ?? text }
+
+    func finish() -> PlainMessage {
+        if let problem { return .bad(problem) }
         switch kind {
         case .message:
-            guard let content, let user else { return .invalid(.badRequest) }
-            return .message(content: content, user: user, room: room)
-        case .join: return room.map(PlainMessage.join) ?? .invalid(.badRequest)
-        case .leave: return room.map(PlainMessage.leave) ?? .invalid(.badRequest)
+            guard let content else { return .bad("content is missing: a message needs content and user") }
+            guard let user else { return .bad("user is missing: a message needs content and user") }
+            if let problemOfExtras { return .bad(problemOfExtras) }
+            return .message(content: content, user: user, room: room, extras: extras)
+        case .join: return room.map(PlainMessage.join) ?? .bad("room is missing: name the room to join")
+        case .leave: return room.map(PlainMessage.leave) ?? .bad("room is missing: name the room to leave")
         case .ping: return .ping
         case .pong: return .pong
-        case .unknown: return .invalid(.methodNotFound)
+        case .unknown:
+            let unknown = ClientError.methodNotFound
+            let message = "\(unknown.message): type must be message, join, leave, ping or pong"
+            return .invalid(ClientError(code: unknown.code, message: message))
         }
     }
+}
+
+extension PlainMessage {
+    fileprivate static let notAnObject = bad(#"send a JSON object, such as {"content":"hi","user":"ann"}"#)
+
+    fileprivate static func bad(_ reason: String) -> PlainMessage { .invalid(.badRequest(because: reason)) }
 }

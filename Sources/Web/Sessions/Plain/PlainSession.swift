@@ -56,10 +56,11 @@ final class PlainSession: ClientSession, SessionProtocol {
             (message, id) = try PlainMessage.decode(payload[...], limits: edge.protocolLimits)
         } catch {
             edge.diagnostics.answered(self, with: "malformed message")
-            return send { PlainEncoder.appendError(.badRequest, to: &$0) }
+            let reason = "invalid JSON at " + payload.withUnsafeBytes { error.text(in: $0) }
+            return send { PlainEncoder.appendError(.badRequest(because: reason), to: &$0) }
         }
         switch message {
-        case .message(let content, let user, let room): publish(content, user, room, id)
+        case .message(let content, let user, let room, let extras): publish(content, user, room, extras, id)
         case .join(let room): join(RoomName(room), number(for: id), isServerSide: false)
         case .leave(let room):
             gate.inOrder(RoomName(room)) { [self] in
@@ -90,10 +91,14 @@ final class PlainSession: ClientSession, SessionProtocol {
         _ content: ArraySlice<UInt8>,
         _ user: ArraySlice<UInt8>,
         _ room: ArraySlice<UInt8>?,
+        _ extras: [PlainMessage.Extra],
         _ id: ArraySlice<UInt8>
     ) {
         let target = room.map(RoomName.init) ?? RoomName(edge.configuration.broadcastRoom)
-        guard target.count > 0 else { return refuse(.notAvailable, id) }
+        guard target.count > 0 else {
+            let message = "room is missing, and this node has no gateway.broadcast_room"
+            return refuse(ClientError(code: ClientError.notAvailable.code, message: message), id)
+        }
         // Where users are known, not even a guest may choose a name.
         var user = user
         if identity.isAuthenticated || edge.correctsNames {
@@ -102,7 +107,7 @@ final class PlainSession: ClientSession, SessionProtocol {
             user = name[...]
         }
         var payload: [UInt8] = []
-        PlainEncoder.appendMessage(content: content, user: user, room: room, to: &payload)
+        PlainEncoder.appendMessage(content: content, user: user, room: room, extras: extras, to: &payload)
         let request = PublishRequest(channel: target.bytes, json: payload[...])
         let isComplete = room != nil && identity.isAuthenticated
         guard gate.mayAskHook else {
