@@ -29,7 +29,9 @@ struct ServerCallTests {
         return "\(response.status) \(response.body)"
     }
 
-    private static let denied = #"{"error":{"code":103,"message":"permission denied"}}"#
+    private static let denied =
+        #"{"error":{"code":103,"message":"permission denied: publishing here needs a token or an API key, unless "#
+        + #"the namespace sets anonymous_publish = true"}}"#
 
     @Test("a broadcast returns a separate result for each room, in order")
     func broadcast() async throws {
@@ -82,7 +84,8 @@ struct ServerCallTests {
         )
         let page = call(client, "history", #"{"channel":"a","limit":-1,"since":{"offset":1,"epoch":"abc0"}}"#)
         #expect((1...4).map { page.contains(#""data":\#($0),"offset":\#($0)"#) } == [false, true, true, false])
-        #expect(call(client, "history", #"{"channel":"closed:a"}"#) == "403 " + ServerCallTests.denied)
+        let closed = call(client, "history", #"{"channel":"closed:a"}"#)
+        #expect(closed.hasPrefix(#"403 {"error":{"code":103,"#) && closed.contains("anonymous_subscribe = true"))
         #expect(call(client, "history", #"{"channel":"live:a"}"#).hasPrefix(#"400 {"error":{"code":108"#))
         #expect(
             call(client, "history", #"{"channel":"a","since":{"epoch":"?"}}"#).hasPrefix(#"400 {"error":{"code":112"#)

@@ -62,17 +62,7 @@ final class AccessPolicy {
     ) -> ClientError {
         context.metrics.refuse(reason)
         audit(action, room, by: identity, operation: operation, refusal: reason)
-        let detail =
-            switch reason {
-            case .hook: ": a hook guards this room, so this needs auth.api_key"
-            case .reservedRoom: ": only the nodes write to this room"
-            case .backendOnly: ": this needs auth.api_key"
-            default: ""
-            }
-        return ClientError(
-            code: ClientError.permissionDenied.code,
-            message: ClientError.permissionDenied.message + detail
-        )
+        return ClientError(denying: reason)
     }
 
     /// The server-side rooms that a client gets whatever its token says.
@@ -142,6 +132,27 @@ final class AccessPolicy {
     func cursorAuthor(_ identity: Identity) -> Author {
         let limits = context.configuration.userLimits
         return limits == UserLimits() ? .unknown : Author(UserKey(identity), limits: limits)
+    }
+}
+
+extension ClientError {
+    /// Error 103 with the next step. Any client may read it, so it names settings, but never their values.
+    init(denying reason: PolicyRefusal) {
+        let detail =
+            switch reason {
+            case .anonymousSubscribe:
+                ": reading this room needs a token or an API key, unless its namespace sets anonymous_subscribe = true"
+            case .anonymousPublish:
+                ": publishing here needs a token or an API key, unless the namespace sets anonymous_publish = true"
+            case .subscribeRole, .publishRole, .sharedCursor, .notGranted, .privateRoom:
+                ": this needs a token that grants it; `vencejo explain` names the rule"
+            case .personalRoom: ": only the users after the # in its name may use this room"
+            case .hook: ": a hook guards this room, so this needs auth.api_key"
+            case .reservedRoom: ": only the nodes write to this room"
+            case .backendOnly: ": this needs auth.api_key"
+            default: ""
+            }
+        self.init(code: ClientError.permissionDenied.code, message: ClientError.permissionDenied.message + detail)
     }
 }
 

@@ -127,7 +127,10 @@ struct ClientAdmission {
             done(.failure(Refusal(status: status, reason: reason, kind: kind)))
         }
         guard edge.configuration.allowsAnonymous || edge.knowsUsers else {
-            return refuse(.unauthorized, "anonymous clients are not allowed, and this server has no keys for tokens")
+            let reason =
+                "anonymous clients are not allowed, and this server has no keys for tokens: set auth.token_secret, or "
+                + "anonymous_subscribe and anonymous_publish in a namespace"
+            return refuse(.unauthorized, reason)
         }
         let token: ArraySlice<UInt8>?
         let user: [UInt8]

@@ -142,7 +142,7 @@ struct PublishCommands: CommandHandler {
         case .user:
             guard identity.isGuest else { return identity.user }
             edge.policy.deny(.publish, RoomName(request.channel), to: identity, because: .anonymousPublish)
-            throw .permissionDenied
+            throw ClientError(code: 103, message: "permission denied: keys here are user names, so this needs a token")
         }
     }
 

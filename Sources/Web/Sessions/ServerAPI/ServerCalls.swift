@@ -308,7 +308,7 @@ struct ServerCalls {
         case .clear:
             guard !identity.isBackend || !edge.configuration.ownRooms.contains(room) else {
                 edge.policy.deny(.publish, room, to: identity, because: .reservedRoom)
-                throw Failure(.permissionDenied)
+                throw Failure(ClientError(denying: .reservedRoom))
             }
             let pass = try manage(room, by: identity)
             return edge.rooms.perform(token, pass) { .clearTable($0) }

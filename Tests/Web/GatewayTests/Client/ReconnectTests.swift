@@ -161,7 +161,8 @@ struct ReconnectTests {
             broker.directives.append(.resubscribe(SessionID(slot: 0, generation: 1), RoomName("a")))
         }
         #expect(await events.next() == .subscribed(position: start, wasRecovering: true, recovered: true))
-        for (room, code, message) in [("a", UInt32(105), "already subscribed"), ("#bob", 103, "permission denied")] {
+        let denied = "permission denied: only the users after the # in its name may use this room"
+        for (room, code, message) in [("a", UInt32(105), "already subscribed"), ("#bob", 103, denied)] {
             let first = await client.subscribe(room).first { _ in true }
             #expect(first == .ended(.server(code: code, message: message, isTemporary: false)))
         }
