@@ -28,6 +28,12 @@ struct DecimalText: Hashable, Sendable {
 
     private static func isDigit(_ byte: UInt8) -> Bool { byte &- UInt8(ascii: "0") < 10 }
 
+    var text: String {
+        let digits = (whole.isEmpty ? "0" : String(decoding: whole, as: UTF8.self))
+        return (sign < 0 ? "-" : "") + digits
+            + (fraction.isEmpty ? "" : "." + String(decoding: fraction, as: UTF8.self))
+    }
+
     /// Returns -1 if this number is the smaller one, 1 if it is the larger one, and otherwise 0.
     func compare(to other: DecimalText) -> Int {
         if sign != other.sign { return sign < other.sign ? -1 : 1 }

@@ -1,3 +1,5 @@
+import JSON
+
 /// A message's tags, in the form that filters look them up in.
 package struct MessageTags: Sendable {
     fileprivate let values: [[UInt8]: [UInt8]]
@@ -127,9 +129,45 @@ package struct TagFilter: Hashable, Sendable {
     }
 }
 
+extension TagFilter: CustomStringConvertible {
+    /// The filter with the operators of `tf`, such as `"kind" eq "alert" and not ("muted" ex)`.
+    package var description: String { TagFilter.text(of: root) }
+
+    private static func text(of node: Node) -> String {
+        func operand(_ node: Node) -> String {
+            switch node {
+            case .every, .either: "(\(text(of: node)))"
+            case .negation, .tag: text(of: node)
+            }
+        }
+        return switch node {
+        case .every(let nodes): nodes.map(operand).joined(separator: " and ")
+        case .either(let nodes): nodes.map(operand).joined(separator: " or ")
+        case .negation(let inner): "not (\(text(of: inner)))"
+        case .tag(let key, let condition): "\(quoted(key)) \(text(of: condition))"
+        }
+    }
+
+    private static func text(of condition: Condition) -> String {
+        switch condition {
+        case .exists: return "ex"
+        case .among(let values) where values.count == 1: return "eq \(quoted(values[0]))"
+        case .among(let values): return "in [\(values.map(quoted).joined(separator: ", "))]"
+        case .starts(let value): return "sw \(quoted(value))"
+        case .ends(let value): return "ew \(quoted(value))"
+        case .contains(let needle): return "ct \(quoted(needle.bytes))"
+        case .compares(let limit, let results):
+            let name = (results.contains(1) ? "gt" : "lt") + (results.contains(0) ? "e" : "")
+            return "\(name) \(limit?.text ?? "(not a number)")"
+        }
+    }
+
+    private static func quoted(_ bytes: [UInt8]) -> String { "\(json: String(decoding: bytes, as: UTF8.self))" }
+}
+
 /// A text to search for, in linear time (Knuth, Morris and Pratt).
 private struct Needle: Hashable, Sendable {
-    private let bytes: [UInt8]
+    let bytes: [UInt8]
     /// For each prefix, the length of the longest shorter one that it ends with.
     private var borders: [Int]
 

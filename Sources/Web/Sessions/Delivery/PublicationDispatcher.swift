@@ -158,13 +158,25 @@ final class PublicationDispatcher {
     func broadcast(_ publication: Publication, in room: HubRoomID) {
         let record = record(of: room)
         var subscribers = context.broker.liveSubscribers(of: room)
+        if !publication.isBookkeeping {
+            tracer?.arrived(publication, in: context.broker.roomName(of: room), record, subscribers: subscribers.count)
+        }
         if let audience = audiences[room] {
-            subscribers = audience.recipients(of: publication, among: subscribers, at: context.wall)
-            for slot in audience.takeRefolding() { sessions[slot: slot]?.reread(room, from: publication.offset) }
+            let all = subscribers
+            subscribers = audience.recipients(of: publication, among: all, at: context.wall)
+            let refolding = audience.takeRefolding()
+            tracer?.withheld(
+                publication,
+                in: record,
+                from: Set(all).subtracting(subscribers + refolding).sorted().compactMap(sessions.occupant)
+            ) { audience.rejection(for: $0.id.slot) }
+            for slot in refolding { sessions[slot: slot]?.reread(room, from: publication.offset) }
         }
         if publication.isBookkeeping { return }
-        if let sender = pusherSockets.slot(excludedFrom: publication) { subscribers.removeAll { $0 == sender } }
-        tracer?.arrived(publication, in: context.broker.roomName(of: room), record, subscribers: subscribers.count)
+        if let sender = pusherSockets.slot(excludedFrom: publication), let place = subscribers.firstIndex(of: sender) {
+            subscribers.remove(at: place)
+            traceExclusion(of: sender, from: publication, in: room)
+        }
         context.diagnostics.spans?.arrived(publication, in: room, record, subscribers: subscribers.count)
         if publication.isStale(at: context.wall) {
             tracer?.dropped(publication, in: record, for: subscribers.compactMap(sessions.occupant), .expired)
@@ -230,8 +242,17 @@ final class PublicationDispatcher {
     /// Delivers messages to a session that is catching up, or that acknowledges them.
     func deliver(batch publications: [Publication], room: HubRoomID, to session: ClientSession) {
         for publication in coalesces(room, for: session) ? publications.coalesced : publications {
-            guard pusherSockets.slot(excludedFrom: publication) != session.id.slot else { continue }
-            deliver(publication, room: room, to: session)
+            if pusherSockets.slot(excludedFrom: publication) == session.id.slot {
+                traceExclusion(of: session.id.slot, from: publication, in: room)
+            } else {
+                deliver(publication, room: room, to: session)
+            }
+        }
+    }
+
+    private func traceExclusion(of slot: UInt32, from publication: Publication, in room: HubRoomID) {
+        tracer?.withheld(publication, in: record(of: room), from: [slot].compactMap(sessions.occupant)) { _ in
+            "the event excludes this Pusher socket"
         }
     }
 
@@ -248,7 +269,11 @@ final class PublicationDispatcher {
     func offer(_ publication: Publication, room: HubRoomID, to session: ClientSession) -> Publication? {
         guard let audience = audiences[room] else { return publication }
         let passed = audience.offer(publication, to: session.id.slot, at: context.wall)
-        if !audience.takeRefolding().isEmpty { session.reread(room, from: publication.offset) }
+        if !audience.takeRefolding().isEmpty {
+            session.reread(room, from: publication.offset)
+        } else if passed == nil {
+            tracer?.withheld(publication, in: record(of: room), from: [session]) { audience.rejection(for: $0.id.slot) }
+        }
         return passed
     }
 

@@ -207,6 +207,11 @@ final class RoomAudience {
     /// Call it after `recipients` and `offer`. These subscribers have to read folded messages from that publication on.
     func takeRefolding() -> [UInt32] { exchange(&refolding, with: []) }
 
+    /// Tells a trace why a subscriber does not get a message.
+    func rejection(for slot: UInt32) -> String {
+        "the subscription's filter rejects it: \(members[slot]?.group.filter?.tags.description ?? "")"
+    }
+
     /// Returns a subscriber's filter, and the messages that it has kept from the subscriber since its last one.
     func skipped(by slot: UInt32) -> (filter: SubscriptionFilter, run: SkippedRun)? {
         guard let member = members[slot], let filter = member.group.filter else { return nil }

@@ -44,6 +44,17 @@ final class DeliveryTracer {
         for session in sessions { record(.dropped, .message(message), session, reason.rawValue) }
     }
 
+    /// Subscribers do not get a message, as they or its publisher have asked. Unlike a drop, that is not a problem.
+    func withheld(
+        _ publication: Publication,
+        in room: RoomRecord,
+        from sessions: @autoclosure () -> [ClientSession],
+        _ reason: (ClientSession) -> String
+    ) {
+        guard !publication.isBookkeeping, let message = message(publication, in: room) else { return }
+        for session in sessions() { record(.fanout, .message(message), session, "not sent: \(reason(session))") }
+    }
+
     enum DropCause: String {
         case expired = "its time to live has passed"
         case overload = "shed under overload, because the room's priority is low"

@@ -216,6 +216,24 @@ import Tracing
         client.gets("keep it to 1024 bytes")
     }
 
+    @Test("a trace names the filter that keeps a message from a subscriber, in a recovery and live")
+    func tracedFilter() {
+        let node = Node.quiet()
+        let recorder = TraceRecorder(node: "n1", capacity: 100) { [loop = node.loop] in loop.wall }
+        node.publish("a", "1")
+        let client = EdgePeer(node)
+        _ = recorder.poll("t", TraceFilter(room: "a"), at: .zero)
+        node.edge.diagnostics.startTracing(node.edge, to: recorder) { _ in nil }
+        let either = "{'op':'or','nodes':[{'key':'n','cmp':'gte','val':'01.50'},{'key':'m','cmp':'nex'}]}"
+        let filter = "{'op':'and','nodes':[{'key':'k','cmp':'eq','val':'v'},\(either)]}"
+        client.ask("'subscribe':{'channel':'a','recover':true,'tf':\(filter)}", "'subscribe'")
+        node.tell(.broadcast(0, node.message("2", at: 2)))
+        let records = recorder.poll("t", TraceFilter(room: "a"), at: .zero)?.records.filter { $0.step == .fanout } ?? []
+        let rejection = #"not sent: the subscription's filter rejects it: "k" eq "v" and ("n" gte 1.5 or not ("m" ex))"#
+        #expect(records.filter { $0.client != nil }.map(\.detail) == [rejection, rejection])
+        #expect(records.contains { $0.detail.hasSuffix("subscribers: 1") } && !records.contains(where: \.isProblem))
+    }
+
     @Test("a trace shows each step of a message, and marks the problems")
     func trace() {
         let node = Node.quiet()
