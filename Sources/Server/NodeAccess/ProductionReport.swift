@@ -30,7 +30,11 @@ package struct ProductionReport {
         guard configuration.auth.knowsUsers else { return [] }
         return configuration.namespaces.compactMap { namespace in
             let closed = [Action.read, .publish].filter {
-                let answer = access.explain(Identity(provenUser: "\0"), $0, ProductionReport.room(in: namespace))
+                let answer = access.explain(
+                    Identity(provenUser: "\0"),
+                    $0,
+                    ProductionReport.ownerlessRoom(in: namespace)
+                )
                 return !answer.isAllowed && answer.rule == "auth.default_access"
             }
             guard !closed.isEmpty else { return nil }
@@ -57,7 +61,7 @@ package struct ProductionReport {
         for namespace in configuration.namespaces where namespace.deliveryClass != .bestEffort {
             // Pusher's clients have no cursors.
             if ClusterConfiguration.PusherApp.impliedPrefixes.contains(namespace.prefix) { continue }
-            let room = ProductionReport.room(in: namespace)
+            let room = ProductionReport.ownerlessRoom(in: namespace)
             let readers = [Identity(), Identity(provenUser: "reader", reading: room)]
             guard readers.contains(where: { access.explain($0, .shareCursor, room).isAllowed }) else { continue }
             add(
@@ -106,9 +110,15 @@ package struct ProductionReport {
         let rooms = [(name: ProductionReport.room(in: namespace), label: rest)] + special
         let verb = action == .publish ? "publish to" : "read"
         for stranger in [Identity()] + (configuration.auth.knowsUsers ? [Identity(provenUser: "\0")] : []) {
-            let open = rooms.filter {
-                let explanation = access.explain(stranger, action, $0.name)
+            func isOpen(_ room: String) -> Bool {
+                let explanation = access.explain(stranger, action, room)
                 return explanation.isAllowed && explanation.rule != namespace.hookKey(for: action)
+            }
+            var open = rooms.filter { isOpen($0.name) }
+            // Such rooms have no user's messages, but anyone could fill them.
+            let ownerless = ProductionReport.ownerlessRoom(in: namespace)
+            if stranger.isGuest, !isOpen(rooms[0].name), isOpen(ownerless) {
+                open.append((ownerless, "the rooms of this namespace that end in #, which have no owner"))
             }
             guard let first = open.first else { continue }
             let what = "\(verb) \(open.map(\.label).joined(separator: ", "))"
@@ -122,8 +132,11 @@ package struct ProductionReport {
     }
 
     /// A representative room of the namespace. It cannot match a longer prefix, since prefixes have no control
-    /// characters, and the final `#` leaves it without owners wherever a client could do that.
-    private static func room(in namespace: Namespace) -> String { namespace.prefix + "\u{1f}#" }
+    /// characters. If the prefix has a `#`, the room belongs to another user than the one who asks.
+    private static func room(in namespace: Namespace) -> String { namespace.prefix + "\u{1f}" }
+
+    /// A room for which only the namespace's settings decide, even if the prefix has a `#`.
+    private static func ownerlessRoom(in namespace: Namespace) -> String { room(in: namespace) + "#" }
 
     /// Rooms that the nodes fill or forward themselves, and that are easily overlooked.
     private var specialRooms: [(name: String, label: String)] {

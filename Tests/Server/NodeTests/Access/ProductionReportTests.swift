@@ -107,8 +107,32 @@ import Testing
             ("subscribe_roles = ['*']", ["subscribe_roles"]), ("anonymous_publish = true, publish_roles = ['a']", []),
             ("subscribe_url = 'https://127.0.0.1:1', publish_url = 'https://127.0.0.1:1'", []),
         ] {
-            let report = ProductionReport(try load("namespace = [{ prefix = 'dm#', \(settings) }]"))
-            #expect(report.openings.map(\.key) == expected.map { ##"namespace[prefix "dm#"].\##($0)"## })
+            let report = ProductionReport(try load("namespace = [{ prefix = 'dm:', \(settings) }]"))
+            #expect(report.openings.map(\.key) == expected.map { #"namespace[prefix "dm:"].\#($0)"# })
+        }
+    }
+
+    @Test("rooms that their names reserve for users are not open to any token", arguments: ["inbox#", "#", "dm#ann,"])
+    func ownedRooms(prefix: String) async throws {
+        let roles = "subscribe_roles = ['*'], publish_roles = ['*']"
+        for (settings, access) in [(roles, "deny"), ("presence = true", "allow")] {
+            let configuration = try load("namespace = [{ prefix = '\(prefix)', \(settings) }]", access: access)
+            let bob = AccessExplanation.Client.user("bob", roles: [])
+            #expect(
+                try await !AccessExplanation.explain(.subscribe, in: prefix + "eve", by: bob, configuration).isAllowed
+            )
+            #expect(!ProductionReport(configuration).openings.contains { $0.key.contains(prefix) }, "\(access)")
+        }
+    }
+
+    @Test("where guests are admitted to a namespace of owned rooms, the check names the only rooms that they can use")
+    func ownerlessRooms() async throws {
+        let configuration = try load("namespace = [{ prefix = 'inbox#', anonymous_publish = true }]")
+        let advice = ProductionReport(configuration).openings.map(\.advice)
+        #expect(advice.count == 1 && advice[0].contains("publish to the rooms of this namespace that end in #"))
+        for (room, isAllowed) in [("inbox#ann", false), ("inbox#ann#", true)] {
+            let answer = try await AccessExplanation.explain(.publish, in: room, by: .anonymous, configuration)
+            #expect(answer.isAllowed == isAllowed)
         }
     }
 
