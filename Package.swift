@@ -14,6 +14,8 @@ let cold: Set = [
     "AdminClient", "Backup", "BackupEngine", "ClusterConfiguration", "CommandKit", "Doctor", "ErasureTool", "Import",
     "NodeAccess", "NodeData", "NodeKit", "Provisioning", "Restore", "S3", "vencejo",
 ]
+/// Release builds: the packages contain these, so they must run without a Swift installation.
+let shipped: Set = ["bench", "vencejo"]
 /// Debug builds with VENCEJO_OPTIMIZES: the full test run saves more time in these than optimizing them takes.
 let busy: Set = [
     "Broker", "Detours", "DiskSimulation", "EventLoops", "FanOut", "HistoryChecker", "Hubs", "Keys", "LogFormat",
@@ -47,7 +49,7 @@ let fuzzSanitizers = "-sanitize=fuzzer,address"
     release += ["-Xfrontend", "-function-sections", "-Xfrontend", "-internalize-at-link"]
     if hot.contains(name) { release.append("-enable-testing") }
     if cold.contains(name) { release.append("-Onone") }
-    if name == "vencejo" { release.append("-static-stdlib") }
+    if shipped.contains(name) { release.append("-static-stdlib") }
 
     var settings: [SwiftSetting] = [
         .enableUpcomingFeature("ExistentialAny"),
@@ -63,7 +65,6 @@ let fuzzSanitizers = "-sanitize=fuzzer,address"
 }
 
 let fastLinking = LinkerSetting.unsafeFlags(["-use-ld=lld"], .when(configuration: .debug))
-/// The shipped binary needs no Swift installation.
 let staticLinking = LinkerSetting.unsafeFlags(
     ["-static-stdlib", "-Xlinker", "--no-export-dynamic", "-Xlinker", "--icf=safe"],
     .when(configuration: .release)
@@ -87,7 +88,7 @@ var uses: [String: [String]] = [:]
 
 @MainActor func program(_ name: String, _ used: [String], path: String? = nil) -> Target {
     uses[name] = used
-    let linking = name == "vencejo" ? [fastLinking, staticLinking] : [fastLinking]
+    let linking = shipped.contains(name) ? [fastLinking, staticLinking] : [fastLinking]
     return .executableTarget(name: name, path: path, swiftSettings: settings(for: name), linkerSettings: linking)
 }
 

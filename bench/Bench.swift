@@ -7,16 +7,18 @@ import Glibc
 @main
 struct Bench: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "bench",
+        // The Debian package installs it under the longer name.
+        commandName: CommandLine.arguments[0].hasSuffix("vencejo-bench") ? "vencejo-bench" : "bench",
         abstract: "Measures Vencejo and a Redis server under the same load.",
         discussion: """
             Every subcommand starts the servers it measures on free loopback ports and kills them at the end. The exit \
             code is 1 when a threshold is violated or anything was lost, duplicated or reordered.
             """,
         subcommands: [
-            Fanout.self, Encodings.self, Propagation.self, Publish.self, Failover.self, Faults.self, Regions.self,
+            Compare.self, Fanout.self, Encodings.self, Propagation.self, Publish.self, Failover.self, Faults.self,
+            Regions.self,
             Idle.self, Controls.self,
-            Admission.self, RedisBenchmarks.self, Floor.self, Compare.self, Scale.self, Hot.self, Overload.self,
+            Admission.self, RedisBenchmarks.self, Floor.self, Scale.self, Hot.self, Overload.self,
             Rooms.self,
             BackupBenchmark.self, Resubscribe.self, Reloads.self, Revocations.self,
             Filters.self, Presence.self, Table.self, Schedule.self, Capacity.self, Peers.self, List.self,
@@ -70,16 +72,26 @@ struct ServerOptions: ParsableArguments {
 
 /// The options for the report's files.
 struct OutputOptions: ParsableArguments {
-    @Option(help: "Write the report as JSON to a file, or - for standard output.")
+    @Option(defaultAsFlag: "-", help: "Write the report as JSON to a file, or - for standard output.")
     var json: String?
     @Option(help: "Write the report as Markdown to a file, or - for standard output.")
     var markdown: String?
     @Option(help: "Write the report as one HTML page with plots to a file, or - for standard output.")
     var html: String?
 
+    /// Refuses a file that cannot be written before the run, not after it.
+    func validate() throws {
+        for case (let option, let path?) in [("json", json), ("markdown", markdown), ("html", html)] where path != "-" {
+            let file = URL(fileURLWithPath: path)
+            guard file.hasDirectoryPath || access(file.deletingLastPathComponent().path, W_OK) != 0 else { continue }
+            throw ValidationError("cannot write \(file.path): name a file in a writable directory with --\(option)")
+        }
+    }
+
     /// Writes the report in all requested formats. Prints the table only if nothing else goes to standard output.
     func write(_ report: BenchmarkReport) throws {
-        if ![json, markdown, html].contains("-") { print(report.text(), terminator: "") }
+        let isForPeople = ![json, markdown, html].contains("-")
+        if isForPeople { print(report.text(), terminator: "") }
         for (path, text) in [
             (json, try report.json() + "\n"), (markdown, report.markdown()), (html, HTMLReport.page(report)),
         ] {
@@ -90,6 +102,7 @@ struct OutputOptions: ParsableArguments {
                 try text.write(toFile: path, atomically: true, encoding: .utf8)
             }
         }
+        if isForPeople, let html { print("\nPlots for a browser: \(URL(fileURLWithPath: html).path)") }
     }
 
     /// Checks the thresholds, writes the report, and exits with code 1 if a check fails.

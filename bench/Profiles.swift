@@ -62,7 +62,7 @@ struct Profile {
         Profile(
             name: "failover",
             answers: "longest silence, nothing acknowledged lost",
-            commands: [["failover"], ["faults"], ["compare", "--workloads", "failover"]]
+            commands: [["failover"], ["faults"], ["compare", "--workloads", "failover,redis-failover"]]
         ),
         Profile(
             name: "resume storm",
@@ -81,6 +81,7 @@ struct List: ParsableCommand {
             title: "Benchmarks",
             columns: ["benchmark", "load", "answers"],
             rows: [
+                ["compare", "fan-out, stored publishes, kills", "cluster mode and Redis mode side by side"],
                 [
                     "fanout", "one room, N subscribers, k publishes in flight",
                     "CPU and latency per delivery, beside Redis",
@@ -152,10 +153,6 @@ struct List: ParsableCommand {
                 ["presence", "10,000 members join one room on 3 nodes", "time to join, to count and to list; memory"],
                 ["table", "a keyed room of 100,000 keys", "time to subscribe, changes/s, memory beside a Redis hash"],
                 ["schedule", "100,000 scheduled messages, kill -9 of nodes", "lateness, nothing lost or duplicated"],
-                [
-                    "compare", "fan-out, quorum publish, resume storm, kills",
-                    "cluster mode, redis mode and Redis side by side",
-                ],
             ]
         )
         let profiles = BenchmarkReport.Detail(

@@ -17,6 +17,13 @@ struct Progress {
         write("\r\u{1b}[K[\(bar)] \(label)")
     }
 
+    /// Shows a step that takes seconds. If the bar is hidden, the step gets a line of its own.
+    mutating func announce(_ label: String, _ fraction: Double) {
+        guard isVisible else { return write("[\(Int(fraction * 100))%] \(label)\n") }
+        lastShown = 0
+        show(label, fraction)
+    }
+
     func finish() {
         guard isVisible else { return }
         write("\r\u{1b}[K")

@@ -1,21 +1,26 @@
 import ArgumentParser
 
-/// Compares cluster mode, Redis mode and Redis itself.
+/// Compares cluster mode and Redis mode.
 struct Compare: ParsableCommand {
     static let configuration = CommandConfiguration(
-        abstract: "Puts cluster mode, redis mode and redis-server side by side under the same loads.",
+        abstract: "Compares cluster mode and Redis mode: throughput, latency, and the cost of a killed node.",
         discussion: """
-            Cluster mode: three nodes. Redis mode: three nodes with backplane = "redis" over a master, a replica and \
-            three Sentinels, appendonly, wait_replicas = 1; a second replica joins before failovers. redis: one \
-            redis-server's Pub/Sub. NATS and Nchan, where they are installed, take part in the fan-out. All run at the \
-            same time; the one under load alternates.
+            Starts three nodes in each mode, and a Redis with replicas and Sentinels, and loads the modes in turn. \
+            Takes at most three minutes, unless options change the load. Prints a table and a plot, and writes them \
+            to \(defaultPage) unless you ask for another report.
             """
     )
+    private static let defaultPage = "vencejo-compare.html"
 
-    @Flag(help: "A smaller run of two to three minutes.")
-    var quick = false
+    @Flag(
+        help: """
+            A long run with all workloads. The reports also get figures of Redis's own Pub/Sub, and of NATS and Nchan \
+            if they are installed.
+            """
+    )
+    var full = false
     @Option(help: "Workloads separated by commas: \(CompareWorkload.allCases.map(\.rawValue).joined(separator: ", ")).")
-    var workloads = CompareWorkload.allCases.map(\.rawValue).joined(separator: ",")
+    var workloads: String?
     @Option(help: "Rounds of each load.")
     var rounds: Int?
     @Option(help: "Seconds per round.")
@@ -26,15 +31,13 @@ struct Compare: ParsableCommand {
     var publishers: Int?
     @Option(help: "Clients of the resume storm.")
     var clients: Int?
-    @Option(help: "Owners killed.")
+    @Option(help: "Number of nodes to kill in each mode.")
     var kills: Int?
     @Option(help: "Number of Redis masters to kill.")
     var redisKills: Int?
     @Option(help: "Message size in bytes.")
     var size = 128
-    @Option(
-        help: "When redis mode's Redis syncs: everysec, its default, or always, as cluster mode does before it answers."
-    )
+    @Option(help: "When Redis syncs: everysec, its default, or always, as cluster mode does before it answers.")
     var redisFsync = RedisFsync.everysec
     @Option(
         help: """
@@ -50,7 +53,7 @@ struct Compare: ParsableCommand {
     @OptionGroup var limits: ThresholdOptions
 
     func validate() throws {
-        let size = amount
+        let size = try amount()
         try requireOption("rounds", size.rounds, in: 1...100)
         try requireOption("seconds", size.seconds, in: 0.1...3600)
         try requireOption("subscribers", size.subscribers, in: 1...19_000)
@@ -59,90 +62,95 @@ struct Compare: ParsableCommand {
         try requireOption("kills", size.kills, in: 0...1000)
         try requireOption("redis-kills", size.redisKills, in: 0...100)
         try requireOption("size", self.size, in: 1...60_000)
-        _ = try chosenWorkloads()
     }
 
-    private var amount: CompareSize {
-        var amount = quick ? CompareSize.quick : .full
-        if let rounds { (amount.rounds, amount.guaranteedRounds, amount.stormRounds) = (rounds, rounds, rounds) }
+    func amount() throws -> CompareSize {
+        var amount = full ? CompareSize.full : .standard
+        if let workloads { amount.workloads = try parseNames(workloads, of: "workload", CompareWorkload.init) }
+        if let rounds { (amount.rounds, amount.guaranteedRounds) = (rounds, rounds) }
         if let seconds { amount.seconds = seconds }
         if let subscribers { amount.subscribers = subscribers }
         if let publishers { amount.publishers = publishers }
         if let clients { amount.storm.clients = clients }
         if let kills { amount.kills = kills }
         if let redisKills { amount.redisKills = redisKills }
+        // Whoever sets the length of the run gets all of it.
+        if seconds != nil || (rounds ?? kills ?? redisKills) != nil { amount.deadlines = [:] }
         // Independent servers do not fail over.
         if redisTopology == .sharded { amount.redisKills = 0 }
         return amount
     }
 
-    private func chosenWorkloads() throws -> [CompareWorkload] {
-        try parseNames(workloads, of: "workload", CompareWorkload.init)
+    /// Returns nil if Redis is switched off.
+    private func findRedis() throws -> RedisSetup? {
+        guard !servers.noRedis else { return nil }
+        let advice = "install Redis 7 or newer (on Debian: apt install redis-server), or name it with --redis-server"
+        guard let binary = findExecutable(servers.redisServer) else {
+            throw BenchError("Redis mode needs Redis, and \(servers.redisServer) was not found: \(advice)")
+        }
+        let version = Peer(name: "redis", binary: binary).version.value
+        guard Int(version.prefix { $0 != "." }) ?? 0 >= 7 else {
+            throw BenchError("the version of \(binary) is \(version): \(advice)")
+        }
+        return RedisSetup(binary: binary, version: version, topology: redisTopology, fsync: redisFsync)
     }
 
     func run() throws {
         let begin = Clock.now()
-        let workspace = try servers.makeWorkspace()
-        let workloads = try chosenWorkloads()
-        let vencejo = try servers.findVencejo()
-        let redis = servers.redisIsMissing == nil ? findExecutable(servers.redisServer) : nil
-        let scene = try CompareScene(
-            vencejo: vencejo,
-            redis: redis,
-            topology: redisTopology,
-            fsync: redisFsync,
-            workspace: workspace
-        )
-        var missing: [CompareTarget: String] = [:]
-        for target in CompareTarget.allCases {
-            missing[target] = target.needsRedis ? servers.redisIsMissing : OtherServers.absence(of: target)
+        var output = output
+        if (output.json ?? output.markdown ?? output.html) == nil { output.html = Self.defaultPage }
+        try output.validate()
+        let (amount, vencejo, redis) = (try amount(), try servers.findVencejo(), try findRedis())
+        let targets = (full ? CompareTarget.allCases : CompareTarget.modes).filter {
+            $0.needsRedis ? redis != nil : OtherServers.isInstalled($0)
         }
-        let targets = CompareTarget.allCases.filter { missing[$0] == nil }
-        let schedule = CompareSchedule(workloads: workloads, targets: targets, size: amount)
-        var results = CompareResults()
+        let workspace = try servers.makeWorkspace()
         var progress = Progress()
-        for (index, step) in schedule.steps.enumerated() {
-            progress.show(
-                "\(step.workload.rawValue): \(step.target.label), round \(step.round + 1)",
-                Double(index) / Double(schedule.steps.count)
-            )
+        progress.announce("starting the servers", 0)
+        let scene = try CompareScene(vencejo: vencejo, redis: redis, targets: targets, workspace: workspace)
+        let conditions = CompareConditions(
+            redis: redis,
+            messageSize: size,
+            isOptimized: scene.isOptimized,
+            isInMemory: workspace.isInMemory
+        )
+
+        var results = CompareResults()
+        let schedule = CompareRound.schedule(amount, targets: targets)
+        for (index, round) in schedule.enumerated() where !round.isOverdue(amount, after: Clock.seconds(since: begin)) {
             // A target that has failed at a workload is skipped. The others can still be measured.
-            guard results.failure(step.workload, step.target) == nil else { continue }
-            do {
-                try scene.run(step, amount, messageSize: size, isSticky: sticky, into: &results)
-            } catch let error as BenchError {
-                results.fail(step.workload, step.target, error.description)
+            for target in round.targets where results.failure(round.workload, target) == nil {
+                progress.announce(
+                    "\(target.label): \(round.workload.activity) (\(round.number + 1))",
+                    Double(index) / Double(schedule.count)
+                )
+                do {
+                    try scene.run(round, on: target, amount, messageSize: size, isSticky: sticky, into: &results)
+                } catch let error as BenchError {
+                    results.fail(round.workload, target, error.description)
+                }
             }
         }
         progress.finish()
 
-        let summary = CompareSummary(
-            results: results,
-            workloads: workloads,
-            amount: amount,
-            missing: missing
-        )
+        let summary = CompareSummary(results: results, amount: amount, targets: targets)
         var report = BenchmarkReport(
             "compare",
             [
                 "size": size, "subscribers": amount.subscribers, "publishers": amount.publishers,
-                "clients": amount.storm.clients, "rounds": amount.rounds, "seconds": format(amount.seconds),
-                "sticky": sticky, "redis": redis.map { Peer(name: "redis", binary: $0).version.value } ?? "none",
-                "redis fsync": redisFsync.rawValue, "redis topology": redisTopology.rawValue,
-                "load average": loadAverage(), "took": "\(Int(Clock.seconds(since: begin)))s",
+                "seconds": format(amount.seconds), "optimized": conditions.isOptimized,
+                "redis": redis?.version ?? "none", "redis fsync": redisFsync.rawValue,
+                "redis topology": redisTopology.rawValue, "sticky": sticky, "load average": loadAverage(),
+                "took": "\(Int(Clock.seconds(since: begin)))s",
             ],
             measurements: summary.measurements,
-            goals: Goal.comparing(summary.measurements),
-            timelines: summary.timelines
+            timelines: summary.timelines,
+            details: (full ? BenchmarkReport.Detail.templates(summary.measurements) : []) + summary.details,
+            breaches: summary.breaches(limits.thresholds)
         )
-        report.details =
-            [.sideBySide(report.measurements)]
-            + BenchmarkReport.Detail.templates(report.measurements) + summary.details
-        report.breaches = summary.breaches
-        report.breaches += report.goals.filter { $0.isMet == false }.map {
-            "target missed: \($0.name): \($0.required); \($0.remarks)"
-        }
-        try output.finish(report, limits.thresholds)
+        report.scoreboard = Scoreboard(summary.measurements, amount, conditions)
+        try output.write(report)
+        if !report.breaches.isEmpty { throw ExitCode(1) }
     }
 }
 

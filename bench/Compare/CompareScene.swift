@@ -8,21 +8,18 @@ final class CompareScene {
     private let redis: RedisServer?
     private let nats: Deployment?
     private let nchan: Deployment?
-    private var hasSecondReplica = false
 
-    /// `binary` is the redis-server program. Nil if there is none.
-    init(vencejo: String, redis binary: String?, topology: BenchTopology, fsync: RedisFsync, workspace: Workspace)
-        throws
-    {
+    init(vencejo: String, redis setup: RedisSetup?, targets: [CompareTarget], workspace: Workspace) throws {
         cluster = try VencejoCluster(name: "cluster", nodeCount: 3, binary: vencejo, workspace: workspace)
-        nats = OtherServers.absence(of: .nats) == nil ? try OtherServers.nats(workspace) : nil
-        nchan = OtherServers.absence(of: .nchan) == nil ? try OtherServers.nchan(workspace) : nil
-        guard let binary else {
+        nats = targets.contains(.nats) ? try OtherServers.nats(workspace) : nil
+        nchan = targets.contains(.nchan) ? try OtherServers.nchan(workspace) : nil
+        guard let setup else {
             replication = nil
             redisMode = nil
             redis = nil
             return
         }
+        let (binary, topology, fsync) = (setup.binary, setup.topology, setup.fsync)
         let replication: any RedisDeployment =
             topology == .sentinel
             ? try RedisReplication(binary: binary, workspace: workspace, fsync: fsync, replicas: 1)
@@ -36,7 +33,14 @@ final class CompareScene {
             redis: replication.settings
         )
         self.replication = replication
-        redis = try RedisServer(binary: binary, workspace: workspace, name: "redis-alone")
+        redis = targets.contains(.redis) ? try RedisServer(binary: binary, workspace: workspace, name: "pubsub") : nil
+    }
+
+    /// True if the nodes and this program are release builds. Only those link the Swift runtime statically.
+    var isOptimized: Bool {
+        ["self", "\(cluster.servers[0].pid)"].allSatisfy { process in
+            (try? String(contentsOfFile: "/proc/\(process)/maps", encoding: .utf8))?.contains("libswiftCore.so") != true
+        }
     }
 
     private func deployment(_ target: CompareTarget) throws -> Deployment {
@@ -55,31 +59,38 @@ final class CompareScene {
     }
 
     func run(
-        _ step: CompareSchedule.Step,
+        _ step: CompareRound,
+        on target: CompareTarget,
         _ size: CompareSize,
         messageSize: Int,
         isSticky: Bool,
         into results: inout CompareResults
     ) throws {
-        let name = "\(step.workload.rawValue)-\(step.inFlight)-\(step.round)"
+        let name = "\(step.workload.rawValue)-\(step.inFlight)-\(step.number)"
         switch step.workload {
         case .fanOut:
             let round = FanoutRound(
-                backend: try deployment(step.target),
+                backend: try deployment(target),
                 room: ClusterFile.room(name, bestEffort: true),
                 subscribers: size.subscribers,
                 size: messageSize,
                 inFlight: step.inFlight,
                 seconds: size.seconds
             )
-            results.fanOut[step.target, default: [:]][step.inFlight, default: []].append(try round.run())
+            results.fanOut[target, default: [:]][step.inFlight, default: []].append(try round.run())
         case .guaranteed:
             var load = GuaranteedRound.Load()
             load.publishers = size.publishers
             load.size = messageSize
             load.seconds = size.seconds
-            let round = GuaranteedRound(deployment: try deployment(step.target), name: name, load: load)
-            results.guaranteed[step.target, default: []].append(try round.run())
+            let round = GuaranteedRound(deployment: try deployment(target), name: name, load: load)
+            results.guaranteed[target, default: []].append(try round.run())
+        case .latency:
+            var load = GuaranteedRound.Load.oneAtATime
+            load.size = messageSize
+            load.seconds = size.seconds
+            let round = GuaranteedRound(deployment: try deployment(target), name: name, load: load)
+            results.latency[target, default: []].append(try round.run())
         case .resumeStorm:
             let load = ResumeStorm.Load(
                 clients: size.storm.clients,
@@ -88,20 +99,18 @@ final class CompareScene {
                 size: messageSize,
                 isSticky: isSticky
             )
-            let storm = ResumeStorm(deployment: try deployment(step.target), name: name, load: load)
-            results.storms[step.target, default: []].append(try storm.run())
+            let storm = ResumeStorm(deployment: try deployment(target), name: name, load: load)
+            results.storms[target, default: []].append(try storm.run())
         case .failover:
             let round = FailoverRound(name: name, load: FailoverRound.Load(size: messageSize))
-            if step.target == .cluster {
-                results.failovers[.cluster, default: []].append(try round.killOwner(cluster, round: step.round))
-            } else if let redisMode, let replication {
-                // With only one replica, no publish could be acknowledged between the master's death and its return.
-                if !hasSecondReplica {
-                    try replication.addReplica()
-                    hasSecondReplica = true
-                }
-                results.failovers[.redisMode, default: []].append(try round.killMaster(replication, redisMode))
-            }
+            guard let nodes = target == .cluster ? cluster : redisMode else { return }
+            results.failovers[target, default: []].append(try round.killNode(nodes, round: step.number))
+        case .redisFailover:
+            guard let redisMode, let replication else { return }
+            // With only one replica, no publish could be acknowledged between the master's death and its return.
+            if step.number == 0 { try replication.addReplica() }
+            let round = FailoverRound(name: name, load: FailoverRound.Load(size: messageSize))
+            results.redisFailovers.append(try round.killMaster(replication, redisMode))
         }
     }
 }

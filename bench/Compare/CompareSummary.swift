@@ -2,8 +2,10 @@
 struct CompareResults {
     var fanOut: [CompareTarget: [Int: [FanoutRound.Result]]] = [:]
     var guaranteed: [CompareTarget: [GuaranteedRound.Result]] = [:]
+    var latency: [CompareTarget: [GuaranteedRound.Result]] = [:]
     var storms: [CompareTarget: [ResumeStorm.Result]] = [:]
     var failovers: [CompareTarget: [FailoverRound.Result]] = [:]
+    var redisFailovers: [FailoverRound.Result] = []
     private var failures: [(workload: CompareWorkload, target: CompareTarget, reason: String)] = []
 
     mutating func fail(_ workload: CompareWorkload, _ target: CompareTarget, _ reason: String) {
@@ -25,8 +27,10 @@ enum CompareScenario {
     }
     static let guaranteed = "guaranteed publish, acknowledged"
     static let guaranteedDelivery = "guaranteed publish, delivered"
+    static let latency = "guaranteed publish, delivered one at a time"
     static func storm(_ clients: Int) -> String { "resume storm of \(clients) clients" }
-    static let failover = "kill -9 of the owner or master"
+    static let failover = "kill -9 of a node"
+    static let redisFailover = "kill -9 of Redis's master"
 }
 
 /// Converts results into the lines of a report: medians of the rounds, and sums of counts.
@@ -34,55 +38,52 @@ struct CompareSummary {
     var measurements: [Measurement] = []
     var timelines: [Timeline] = []
     var details: [BenchmarkReport.Detail] = []
-    var breaches: [String] = []
+    private var faults: [String]
     private let results: CompareResults
     private let amount: CompareSize
-    private let missing: [CompareTarget: String]
+    private let targets: [CompareTarget]
 
-    /// `missing` contains the reasons why targets are not available.
-    init(
-        results: CompareResults,
-        workloads: [CompareWorkload],
-        amount: CompareSize,
-        missing: [CompareTarget: String]
-    ) {
+    init(results: CompareResults, amount: CompareSize, targets: [CompareTarget]) {
         self.results = results
         self.amount = amount
-        self.missing = missing
-        breaches = results.failureLines
-        for workload in CompareWorkload.allCases where workloads.contains(workload) {
-            switch workload {
-            case .fanOut:
-                for depth in amount.inFlight {
-                    let scenario = CompareScenario.fanOut(amount.subscribers, depth)
-                    measurements += lines(workload, scenario) { fanOut($0, $1, depth) }
-                }
-            case .guaranteed:
-                measurements += lines(workload, CompareScenario.guaranteed) { guaranteed($0, $1) }
-                measurements += lines(workload, CompareScenario.guaranteedDelivery) { delivered($0, $1) }
-            case .resumeStorm:
-                measurements += lines(workload, CompareScenario.storm(amount.storm.clients)) { storm($0, $1) }
-            case .failover:
-                measurements += lines(workload, CompareScenario.failover) { failover($0, $1) }
-                describeKills()
-            }
+        self.targets = targets
+        faults = results.failureLines
+        for depth in amount.inFlight {
+            measurements += lines(.fanOut, CompareScenario.fanOut(amount.subscribers, depth)) { fanOut($0, $1, depth) }
+        }
+        measurements += lines(.guaranteed, CompareScenario.guaranteed) { guaranteed($0, $1) }
+        measurements += lines(.guaranteed, CompareScenario.guaranteedDelivery) {
+            delivered($0, $1, results.guaranteed[$1], GuaranteedRound.Load(publishers: amount.publishers))
+        }
+        measurements += lines(.latency, CompareScenario.latency) { delivered($0, $1, results.latency[$1], .oneAtATime) }
+        measurements += lines(.resumeStorm, CompareScenario.storm(amount.storm.clients)) { storm($0, $1) }
+        measurements += lines(.failover, CompareScenario.failover) { failover($0, $1, results.failovers[$1] ?? []) }
+        measurements += lines(.redisFailover, CompareScenario.redisFailover) {
+            $1 == .redis ? pubSubFailover($0) : $1 == .redisMode ? failover($0, $1, results.redisFailovers) : nil
         }
         compareToRedis(&measurements)
+        describeKills()
     }
 
-    /// Returns one line for each target, with or without figures.
+    /// Returns the reasons for exit code 1. Redis can lose acknowledged messages with its master by design, so that is
+    /// a result like any other.
+    func breaches(_ thresholds: Thresholds) -> [String] {
+        var judged = measurements
+        for index in judged.indices where judged[index].scenario == CompareScenario.redisFailover {
+            judged[index].delivery = nil
+        }
+        return faults + thresholds.breaches(of: judged)
+    }
+
+    /// Returns a line for each target that has run the workload, or has failed at it.
     private func lines(
         _ workload: CompareWorkload,
         _ scenario: String,
         _ line: (String, CompareTarget) -> Measurement?
     ) -> [Measurement] {
-        CompareTarget.allCases.filter { workload == .fanOut || !$0.isOther }.map { target in
-            // Redis itself is measured during the kills of Redis mode.
-            let source = workload == .failover && target == .redis ? .redisMode : target
-            let reason =
-                workload.isImpossible(target) ?? missing[target] ?? results.failure(workload, source)
-            if reason == nil, let made = line(scenario, target) { return made }
-            return .notRun(scenario: scenario, target: target.label, because: reason ?? "no round was run")
+        targets.compactMap { target in
+            guard let reason = results.failure(workload, target) else { return line(scenario, target) }
+            return .notRun(scenario: scenario, target: target.label, because: reason)
         }
     }
 
@@ -115,9 +116,13 @@ struct CompareSummary {
         return line
     }
 
-    private func delivered(_ scenario: String, _ target: CompareTarget) -> Measurement? {
-        guard let rounds = results.guaranteed[target], !rounds.isEmpty else { return nil }
-        let load = GuaranteedRound.Load(publishers: amount.publishers)
+    private func delivered(
+        _ scenario: String,
+        _ target: CompareTarget,
+        _ rounds: [GuaranteedRound.Result]?,
+        _ load: GuaranteedRound.Load
+    ) -> Measurement? {
+        guard let rounds, !rounds.isEmpty else { return nil }
         var line = Measurement(scenario: scenario, target: target.label)
         line.connections = load.publishers + load.rooms * load.subscribersPerRoom
         line.inFlight = load.publishers * load.window
@@ -160,21 +165,23 @@ struct CompareSummary {
         return line
     }
 
-    private func failover(_ scenario: String, _ target: CompareTarget) -> Measurement? {
+    /// What Redis's own clients saw when the master of Redis mode was killed.
+    private func pubSubFailover(_ scenario: String) -> Measurement? {
+        let raws = results.redisFailovers.compactMap(\.raw)
+        guard !raws.isEmpty else { return nil }
+        var line = Measurement(scenario: scenario, target: CompareTarget.redis.label)
+        line.connections = 2
+        line.rounds = raws.count
+        line.silenceMilliseconds = median(raws.map(\.longest))
+        line.delivery = DeliveryCounts.sum(raws.map(\.delivery))
+        line.remarks = "Pub/Sub through Sentinels, kills \(raws.map { format($0.longest) }.joined(separator: ", ")) ms"
+        return line
+    }
+
+    private func failover(_ scenario: String, _ target: CompareTarget, _ rounds: [FailoverRound.Result]) -> Measurement?
+    {
+        guard !rounds.isEmpty else { return nil }
         var line = Measurement(scenario: scenario, target: target.label)
-        if target == .redis {
-            let raws = (results.failovers[.redisMode] ?? []).compactMap(\.raw)
-            guard !raws.isEmpty else { return nil }
-            line.connections = 2
-            line.rounds = raws.count
-            line.silenceMilliseconds = median(raws.map(\.longest))
-            line.delivery = DeliveryCounts.sum(raws.map(\.delivery))
-            line.remarks =
-                "Pub/Sub through Sentinels beside redis mode, "
-                + "kills \(raws.map { format($0.longest) }.joined(separator: ", ")) ms"
-            return line
-        }
-        guard let rounds = results.failovers[target], !rounds.isEmpty else { return nil }
         line.connections = 2 * FailoverRound.Load().rooms
         line.rounds = rounds.count
         line.attempted = rounds.map(\.attempted).reduce(0, +)
@@ -189,43 +196,33 @@ struct CompareSummary {
 
     private mutating func describeKills() {
         var rows: [[String]] = []
-        for target in [CompareTarget.cluster, .redisMode] {
-            for (index, kill) in (results.failovers[target] ?? []).enumerated() {
+        let nodes = CompareTarget.modes.map { ($0, "a node", results.failovers[$0] ?? []) }
+        for (target, victim, kills) in nodes + [(.redisMode, "Redis's master", results.redisFailovers)] {
+            for kill in kills {
                 rows.append([
-                    target.label, "\(index + 1)", kill.victim, format(kill.longest), format(kill.medianRoom),
-                    "\(kill.roomsOver100)", kill.readySeconds.map(format) ?? "never", kill.remarks,
+                    target.label, victim, kill.victim, format(kill.longest), format(kill.medianRoom),
+                    "\(kill.roomsOver100)", kill.readySeconds.map(format) ?? "never",
+                    ([kill.remarks] + kill.violations).joined(separator: "; "),
                 ])
-                // Redis can lose acknowledged messages by design. This is shown in the table and does not count as a
-                // failure.
-                if target == .cluster { breaches += kill.violations }
-                if kill.readySeconds == nil { breaches.append("\(target.label): \(kill.victim) did not come back") }
+                if kill.readySeconds == nil { faults.append("\(target.label): \(kill.victim) did not come back") }
             }
-            if let kill = results.failovers[target]?.first {
-                timelines.append(Timeline(title: "acknowledged", target: target.label, rates: kill.timeline))
-                if let raw = kill.raw {
-                    timelines.append(
-                        Timeline(title: "heard", target: CompareTarget.redis.label, rates: raw.timeline)
-                    )
-                }
+            guard let first = kills.first else { continue }
+            timelines.append(Timeline(title: "\(victim) is killed", target: target.label, rates: first.timeline))
+            if let raw = first.raw, targets.contains(.redis) {
+                timelines.append(
+                    Timeline(title: "Pub/Sub, the same kill", target: CompareTarget.redis.label, rates: raw.timeline)
+                )
             }
         }
+        faults += nodes.flatMap { target, _, kills in kills.flatMap(\.violations).map { "\(target.label): \($0)" } }
         details.append(
             BenchmarkReport.Detail(
                 title: "Kills",
                 columns: [
-                    "target", "kill", "killed", "longest silence ms", "median room ms", "rooms over 100 ms",
+                    "target", "killed", "name", "longest silence ms", "median room ms", "rooms over 100 ms",
                     "ready after restart s", "remarks",
                 ],
                 rows: rows
-            )
-        )
-        let violations = (results.failovers[.redisMode] ?? []).flatMap(\.violations)
-        guard !violations.isEmpty else { return }
-        details.append(
-            BenchmarkReport.Detail(
-                title: "What redis mode's clients saw of the failovers",
-                columns: ["kind"],
-                rows: violations.map { [$0] }
             )
         )
     }

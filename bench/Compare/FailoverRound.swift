@@ -3,9 +3,8 @@ import Primitives
 
 import struct Histogram.Histogram
 
-/// A single kill under open-loop load: of a room's owner in cluster mode, or of Redis's master in Redis mode. The round
-/// has its own rooms. It ends when the killed process is back, all messages are acknowledged, and the history is
-/// checked.
+/// A single kill under open-loop load: of a node, or of Redis's master. The round has its own rooms. It ends when the
+/// killed process is back, all messages are acknowledged, and the history is checked.
 struct FailoverRound {
     struct Load {
         var rooms = 16
@@ -13,7 +12,7 @@ struct FailoverRound {
         var interval: UInt64 = 20_000_000
         var size = 128
         var settle = 1.0
-        /// Seconds until the restart. They start with the kill, or in Redis mode when messages are acknowledged again.
+        /// Seconds until the restart. They start with the kill, or for Redis when messages are acknowledged again.
         var restartAfter = 1.0
     }
 
@@ -45,7 +44,8 @@ struct FailoverRound {
     var name: String
     var load: Load
 
-    func killOwner(_ cluster: VencejoCluster, round: Int) throws -> Result {
+    /// Every node has clients, which move to the next one. In cluster mode, the victim also owns one of the rooms.
+    func killNode(_ cluster: VencejoCluster, round: Int) throws -> Result {
         let load = try makeLoad(cluster)
         try load.start()
         load.run(seconds: self.load.settle) { false }
@@ -54,8 +54,8 @@ struct FailoverRound {
         let fault = try schedule.strike(ownerOf: room, orNode: round % cluster.servers.count, load, cluster)
         load.run(seconds: 0.5) { false }
         let end = Clock.now()
-        let kind = fault.wasOwner ? "owner" : "not the owner"
-        return try finish(load, cluster, fault, victim: "n\(fault.node + 1), \(kind)", end: end, raw: nil)
+        let victim = "n\(fault.node + 1)" + (fault.wasOwner ? ", owner" : "")
+        return try finish(load, cluster, fault, victim: victim, end: end, raw: nil)
     }
 
     func killMaster(_ redis: any RedisDeployment, _ cluster: VencejoCluster) throws -> Result {

@@ -15,6 +15,9 @@ final class GuaranteedRound {
         var seconds = 3.0
         /// At least one room for each publisher.
         var rooms: Int { max(24, publishers) }
+
+        /// No message waits behind another, so this shows the latency of a cluster that is not saturated.
+        static let oneAtATime = Load(publishers: 1, window: 1)
     }
 
     struct Result {

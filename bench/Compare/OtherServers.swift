@@ -6,13 +6,11 @@ enum OtherServers {
     /// The path of the module in Debian's libnginx-mod-nchan.
     private static let nchan = "/usr/lib/nginx/modules/ngx_nchan_module.so"
 
-    /// Returns why a target is not available on this machine, or nil if it is.
-    static func absence(of target: CompareTarget) -> String? {
+    static func isInstalled(_ target: CompareTarget) -> Bool {
         switch target {
-        case .nats: findExecutable("nats-server") == nil ? "no nats-server found" : nil
-        case .nchan:
-            findExecutable("nginx") == nil ? "no nginx found" : access(nchan, R_OK) != 0 ? "no \(nchan)" : nil
-        case .cluster, .redisMode, .redis: nil
+        case .nats: findExecutable("nats-server") != nil
+        case .nchan: findExecutable("nginx") != nil && access(nchan, R_OK) == 0
+        case .cluster, .redisMode, .redis: true
         }
     }
 

@@ -35,7 +35,7 @@ final class RedisReplication: RedisDeployment {
         bind 127.0.0.1
         dir \(directory)
         sentinel monitor \(masterName) 127.0.0.1 \(master) 2
-        sentinel down-after-milliseconds \(masterName) 5000
+        sentinel down-after-milliseconds \(masterName) \(RedisServer.failureTimeout)
         sentinel parallel-syncs \(masterName) 1
         sentinel failover-timeout \(masterName) 10000
 

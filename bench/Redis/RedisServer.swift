@@ -6,6 +6,9 @@ enum RedisFsync: String, CaseIterable {
 
 /// A redis-server under test, on a free port. By default without persistence, which Pub/Sub does not have either.
 final class RedisServer {
+    /// The milliseconds after which Sentinels and Redis Cluster give up on a master.
+    static let failureTimeout = 5000
+
     let server: ServerProcess
     let port: UInt16
     /// For the cluster bus, if the server is a cluster node.
@@ -32,9 +35,9 @@ final class RedisServer {
             "0", "--repl-diskless-sync-delay", "0", "--dir", directory,
         ]
         if isClusterNode {
-            // The timeout is that of the Sentinels in `RedisReplication`.
             arguments += [
-                "--cluster-enabled", "yes", "--cluster-port", "\(ports[1])", "--cluster-node-timeout", "5000",
+                "--cluster-enabled", "yes", "--cluster-port", "\(ports[1])",
+                "--cluster-node-timeout", "\(Self.failureTimeout)",
             ]
         }
         if let master { arguments += ["--replicaof", "127.0.0.1 \(master)"] }

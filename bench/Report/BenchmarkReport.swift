@@ -18,6 +18,8 @@ struct BenchmarkReport: Codable, Equatable, Sendable {
     var machine: String
     var parameters: [Parameter]
     var measurements: [Measurement]
+    /// If there is one, the terminal shows it instead of the tables.
+    var scoreboard: Scoreboard?
     var goals: [Goal] = []
     var timelines: [Timeline] = []
     var details: [Detail] = []
@@ -33,13 +35,14 @@ struct BenchmarkReport: Codable, Equatable, Sendable {
 
     /// The report as plain text, for terminals.
     func text() -> String {
+        let failure = breaches.isEmpty ? "" : "\nFAILED\n" + breaches.map { "  " + $0 + "\n" }.joined()
+        if let scoreboard { return scoreboard.text(machine: machine) + failure }
         var out = "\(benchmark)  (\(machine))\n"
         if !parameters.isEmpty {
             out += parameters.map { "\($0.name)=\($0.value)" }.joined(separator: " ") + "\n"
         }
         for detail in tables() { out += "\n" + (detail.title.isEmpty ? "" : detail.title + "\n") + detail.aligned() }
-        if !breaches.isEmpty { out += "\nFAILED\n" + breaches.map { "  " + $0 + "\n" }.joined() }
-        return out
+        return out + failure
     }
 
     func markdown() -> String {
@@ -47,6 +50,7 @@ struct BenchmarkReport: Codable, Equatable, Sendable {
         if !parameters.isEmpty {
             out += "\n" + parameters.map { "`\($0.name)=\($0.value)`" }.joined(separator: " ") + "\n"
         }
+        if let scoreboard { out += "\n" + scoreboard.markdown() }
         for detail in tables() {
             out += "\n" + (detail.title.isEmpty ? "" : "## \(detail.title)\n\n") + detail.markdown()
         }

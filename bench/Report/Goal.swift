@@ -21,43 +21,6 @@ struct Goal: Codable, Equatable, Sendable {
         }
     }
 
-    /// The two goals of cluster mode compared with Redis mode.
-    static func comparing(_ measurements: [Measurement]) -> [Goal] {
-        func line(_ scenario: String, _ target: CompareTarget) -> Measurement? {
-            measurements.first { $0.scenario == scenario && $0.target == target.label && $0.notRun == nil }
-        }
-        var throughput = Goal(
-            name: "guaranteed rooms",
-            required: "cluster mode acknowledges at least 1.5 x what redis mode does (streams, WAIT 1, a replica)",
-            limit: 1.5,
-            isMinimum: true,
-            measured: nil,
-            remarks: "needs figures of cluster mode and redis mode"
-        )
-        let ours = line(CompareScenario.guaranteed, .cluster)?.rate
-        if let ours, let theirs = line(CompareScenario.guaranteed, .redisMode)?.rate, theirs > 0 {
-            throughput.measured = ours / theirs
-            throughput.remarks = "\(format(ours)) against \(format(theirs)) acknowledged/s"
-        }
-        var silence = Goal(
-            name: "silence at failover",
-            required: "cluster mode's is at most 0.2 x that of Sentinel with its usual settings (down after 5 s)",
-            limit: 0.2,
-            isMinimum: false,
-            measured: nil,
-            remarks: "needs figures of cluster mode and redis mode"
-        )
-        // The shorter of the silences that Redis mode's clients and Redis's own clients saw.
-        let sentinel = [CompareTarget.redisMode, .redis].compactMap {
-            line(CompareScenario.failover, $0)?.silenceMilliseconds
-        }.min()
-        if let ours = line(CompareScenario.failover, .cluster)?.silenceMilliseconds, let sentinel, sentinel > 0 {
-            silence.measured = ours / sentinel
-            silence.remarks = "\(format(ours)) against \(format(sentinel)) ms, medians of the longest silence of a kill"
-        }
-        return [throughput, silence]
-    }
-
     /// The goals of the RESP server compared with redis-server. The slowest command counts.
     static func ofShim(_ measurements: [Measurement], depths: [Int], subscribers: Int, inFlight: Int) -> [Goal] {
         func slowest(_ depth: Int) -> (ratio: Double, scenario: String)? {

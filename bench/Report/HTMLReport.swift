@@ -1,31 +1,30 @@
 /// A report as a single HTML page without external resources. It supports light and dark mode and printing.
 enum HTMLReport {
     static func page(_ report: BenchmarkReport) -> String {
-        var body = "<header><h1>bench \(escape(report.benchmark))</h1><p>\(escape(report.machine))</p>"
-        if !report.parameters.isEmpty {
-            body += "<dl>"
-            for parameter in report.parameters {
-                body += "<div><dt>\(escape(parameter.name))</dt><dd>\(escape(parameter.value))</dd></div>"
-            }
-            body += "</dl>"
-        }
-        body += "</header>\n"
-        body += goals(report.goals)
+        let title = escape(report.scoreboard?.title ?? "bench \(report.benchmark)")
+        var body = "<header><h1>\(title)</h1><p>\(escape(report.machine))</p></header>\n"
         if !report.breaches.isEmpty {
             body += "<section class=\"failed\"><h2>Failed</h2><ul>"
             body += report.breaches.map { "<li>\(escape($0))</li>" }.joined() + "</ul></section>\n"
         }
-        body += plots(report)
+        let parameters = report.parameters.map { "<div><dt>\(escape($0.name))</dt><dd>\(escape($0.value))</dd></div>" }
+        var figures = "<dl>\(parameters.joined())</dl>" + goals(report.goals) + plots(report)
         let tables = report.tables().filter { $0.title != BenchmarkReport.Detail.goals([]).title }
         // The table of all measurements, which has no title, comes last.
-        for table in tables.filter({ !$0.title.isEmpty }) + tables.filter(\.title.isEmpty) { body += self.table(table) }
+        figures += (tables.filter { !$0.title.isEmpty } + tables.filter(\.title.isEmpty)).map(table).joined()
+        if let board = report.scoreboard {
+            body += results(board) + timelines(report.timelines)
+            body += "<details><summary>All measurements</summary>\(figures)</details>\n"
+        } else {
+            body += figures
+        }
         return """
             <!DOCTYPE html>
             <html lang="en">
             <head>
             <meta charset="utf-8"/>
             <meta name="viewport" content="width=device-width, initial-scale=1"/>
-            <title>bench \(escape(report.benchmark))</title>
+            <title>\(title)</title>
             <style>\(style)</style>
             </head>
             <body>
@@ -98,19 +97,21 @@ enum HTMLReport {
             guard !figures.isEmpty else { continue }
             out += "<section><h2>\(escape(scenario))</h2><div class=\"plots\">\(figures.joined())</div></section>\n"
         }
-        guard !report.timelines.isEmpty else { return out }
-        out += "<section><h2>Around the first kill</h2><div class=\"plots wide\">"
-        let end = report.timelines.map(\.end).max() ?? 0
-        for timeline in report.timelines {
-            out += figure(
-                "\(timeline.target): \(timeline.title) per second, seconds from the kill",
-                Plot.timeline(timeline, to: end)
-            )
+        return out
+    }
+
+    private static func timelines(_ timelines: [Timeline]) -> String {
+        guard let end = timelines.map(\.end).max() else { return "" }
+        var out = "<section><h2>Messages acknowledged per second, around a kill</h2>"
+        out += "<p class=\"hint\">A gap is a pause. In the peak after it, publishers catch up.</p>"
+        out += "<div class=\"plots wide\">"
+        for timeline in timelines {
+            out += figure("\(timeline.target): \(timeline.title)", Plot.timeline(timeline, to: end))
         }
         return out + "</div></section>\n"
     }
 
-    private static func figure(_ caption: String, _ svg: String) -> String {
+    static func figure(_ caption: String, _ svg: String) -> String {
         "<figure><figcaption>\(escape(caption))</figcaption>\(svg)</figure>"
     }
 

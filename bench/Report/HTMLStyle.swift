@@ -70,6 +70,23 @@ extension HTMLReport {
         tbody tr.first td { border-top: 1px solid var(--line); }
         .absent { color: var(--soft); font-style: italic; }
 
+        .warning { border-left: 4px solid var(--bad); padding: 8px 14px; background: var(--card); }
+        .hint, .sides p, .board ul, summary { color: var(--soft); }
+        .sides, .board {
+          display: grid; gap: 14px; margin-top: 14px;
+          grid-template-columns: repeat(auto-fit, minmax(min(440px, 100%), 1fr));
+        }
+        .sides article { border-left: 4px solid; padding: 2px 14px; }
+        .sides .c-cluster { border-color: var(--cluster); }
+        .sides .c-mode { border-color: var(--mode); }
+        .sides p { margin: 2px 0; }
+        .charts { display: grid; gap: 14px; }
+        .charts figcaption { min-height: 0; color: var(--ink); font-size: 15px; font-weight: 600; }
+        .board tbody th { border-top: 1px solid var(--line); }
+        .board td:first-child { padding-left: 22px; white-space: normal; }
+        .board ul { margin-bottom: 0; padding-left: 18px; font-size: 13px; }
+        summary { margin: 28px 0 14px; cursor: pointer; }
+
         @media print {
           body { max-width: none; }
           figure, article, tr { break-inside: avoid; }

@@ -30,16 +30,33 @@ enum Plot {
             let middle = Double(index) * row + row / 2
             out += text(bar.label, x: left - 8, y: middle + 4, anchor: "end")
             if let value = bar.value {
-                let length = largest > 0 ? max(1, value / largest * room) : 1
-                out +=
-                    "<rect class=\"\(colour(bar.label))\" x=\"\(n(left))\" y=\"\(n(middle - 9))\" "
-                    + "width=\"\(n(length))\" height=\"18\" rx=\"2\"/>"
-                out += text(format(value), x: left + length + 6, y: middle + 4)
+                let length = largest > 0 ? value / largest * room : 0
+                out += self.bar(format(value), of: bar.label, x: left, y: middle, length: length)
             } else {
                 out += text("not run", x: left + 2, y: middle + 4, isSoft: true, hint: bar.absence)
             }
         }
         return svg(out, height: Double(rows.count) * row, title: title)
+    }
+
+    /// The same with more room for the labels.
+    static func chart(_ chart: Scoreboard.Chart) -> String {
+        let (width, left, right) = (520.0, 165.0, 125.0)
+        let largest = chart.bars.map(\.value).max() ?? 0
+        var out = ""
+        for (index, entry) in chart.bars.enumerated() {
+            let middle = Double(index) * row + row / 2
+            let length = largest > 0 ? entry.value / largest * (width - left - right) : 0
+            out += text(entry.label, x: left - 8, y: middle + 4, anchor: "end")
+            out += bar(entry.text, of: entry.side, x: left, y: middle, length: length)
+        }
+        return svg(out, width: width, height: Double(chart.bars.count) * row, title: chart.title)
+    }
+
+    private static func bar(_ value: String, of target: String, x: Double, y: Double, length: Double) -> String {
+        let length = max(1, length)
+        return "<rect class=\"\(colour(target))\" x=\"\(n(x))\" y=\"\(n(y - 9))\" "
+            + "width=\"\(n(length))\" height=\"18\" rx=\"2\"/>" + text(value, x: x + length + 6, y: y + 4)
     }
 
     /// Draws a line from the low to the high value on a logarithmic scale, with a mark at each of the three values.
@@ -93,7 +110,8 @@ enum Plot {
         }
         var second = timeline.start.rounded()
         while second <= end, second < 1000 {
-            out += text("\(Int(second))", x: x(second), y: height + 16, anchor: "middle", isSoft: true)
+            let label = second == 0 ? "kill" : "\(Int(second)) s"
+            out += text(label, x: x(second), y: height + 16, anchor: "middle", isSoft: true)
             second += 1
         }
         var path = "M\(n(margin)) \(n(height))"
@@ -104,6 +122,9 @@ enum Plot {
         path += "L\(n(margin + Double(timeline.rates.count) * scale)) \(n(height))Z"
         out +=
             "<path class=\"\(colour(timeline.target))\" fill-opacity=\"0.35\" stroke-width=\"1.5\" d=\"\(path)\"/>"
+        if timeline.end < end - 2 {
+            out += text("end of the round", x: x(timeline.end) + 8, y: height - 8, isSoft: true)
+        }
         out += line(x(0), 0, x(0), height, kind: "c-cut", thickness: 1.5)
         return svg(out, width: width, height: height + 22, title: "\(timeline.target): \(timeline.title)")
     }

@@ -7,7 +7,8 @@ final class Workspace {
     private var remover: DirectoryRemover?
 
     init(keep: Bool) throws {
-        let base = ProcessInfo.processInfo.environment["TMPDIR"] ?? "/tmp"
+        // Many systems keep /tmp in memory, where a sync costs nothing.
+        let base = ProcessInfo.processInfo.environment["TMPDIR"] ?? "/var/tmp"
         // The path goes into the configuration files of several servers, each with its own syntax.
         guard !base.utf8.contains(where: "\"\\\n".utf8.contains) else {
             throw BenchError("TMPDIR contains a double quote, a backslash or a line break: use another directory")
@@ -22,6 +23,10 @@ final class Workspace {
     init(existing path: String) throws {
         guard access(path, W_OK) == 0 else { throw BenchError("cannot write to \(path)") }
         self.path = path
+    }
+
+    var isInMemory: Bool {
+        (try? SystemTool.run("stat", "--file-system", "--format=%T", path))?.hasPrefix("tmpfs") == true
     }
 
     func subdirectory(_ name: String) throws -> String {

@@ -12,48 +12,34 @@ import struct Histogram.Histogram
 struct CompareTests {
     // MARK: Schedule
 
-    @Test("every target gets every round of every load, and each round starts with a different target")
+    @Test("every target gets every round of the loads that it can run, and each round starts with a different target")
     func schedule() {
-        let schedule = CompareSchedule(
-            workloads: CompareWorkload.allCases,
-            targets: CompareTarget.allCases,
-            size: .full
-        )
-        for target in CompareTarget.allCases {
-            for depth in CompareSize.full.inFlight {
-                let rounds = schedule.steps.filter {
-                    $0.workload == .fanOut && $0.target == target && $0.inFlight == depth
-                }
-                #expect(rounds.map(\.round) == Array(0..<CompareSize.full.rounds))
-            }
-            let storms = schedule.steps.filter { $0.workload == .resumeStorm && $0.target == target }
-            #expect(storms.map(\.round) == Array(0..<(target.isOther ? 0 : CompareSize.full.stormRounds)))
+        let schedule = CompareRound.schedule(.full, targets: CompareTarget.allCases)
+        let fanOuts = schedule.filter { $0.workload == .fanOut }
+        #expect(fanOuts.count == 2 * 7 && fanOuts.allSatisfy { Set($0.targets) == Set(CompareTarget.allCases) })
+        for workload in [CompareWorkload.guaranteed, .latency, .failover] {
+            let rounds = schedule.filter { $0.workload == workload }
+            #expect(rounds.map(\.number) == Array(0..<CompareSize.full.rounds(of: workload)))
+            #expect(rounds.prefix(2).map(\.targets) == [[.cluster, .redisMode], [.redisMode, .cluster]])
         }
-        let guaranteed = schedule.steps.filter { $0.workload == .guaranteed }
-        #expect(Set(guaranteed.map(\.target)) == [.cluster, .redisMode], "Pub/Sub keeps nothing")
-        #expect(guaranteed.count == 2 * CompareSize.full.guaranteedRounds)
-        // Never the same target twice in a row within a round, and the first of a round changes.
-        let first = guaranteed.enumerated().filter { $0.offset % 2 == 0 }.map(\.element.target)
-        for (one, next) in zip(first, first.dropFirst()) { #expect(one != next) }
+        #expect(schedule.suffix(4).allSatisfy { $0.workload == .redisFailover && $0.targets == [.redisMode] })
+    }
+
+    @Test("a run that is late leaves out repetitions, but no workload")
+    func late() {
+        let schedule = CompareRound.schedule(.standard, targets: CompareTarget.modes)
+        #expect(!schedule.contains { $0.isOverdue(.standard, after: 10) })
+        let left = schedule.filter { !$0.isOverdue(.standard, after: 150) }
+        #expect(left.map(\.workload) == [.fanOut, .guaranteed, .latency, .failover, .redisFailover])
     }
 
     @Test(
-        "kills of both kinds are mixed, and none is missing",
-        arguments: [(4, 2), (9, 3), (0, 2), (3, 0), (1, 5)]
+        "a run whose length the user has set leaves nothing out",
+        arguments: [["--full"], ["--rounds", "9"], ["--seconds", "9"], ["--kills", "9"], ["--redis-kills", "9"]]
     )
-    func kills(_ owners: Int, _ masters: Int) {
-        var size = CompareSize.quick
-        size.kills = owners
-        size.redisKills = masters
-        let steps = CompareSchedule(workloads: [.failover], targets: CompareTarget.allCases, size: size).steps
-        #expect(steps.filter { $0.target == .cluster }.map(\.round) == Array(0..<owners))
-        #expect(steps.filter { $0.target == .redisMode }.map(\.round) == Array(0..<masters))
-        if owners >= 2 * masters, masters > 0 {
-            #expect(steps.first?.target == .cluster)
-            for (one, next) in zip(steps, steps.dropFirst()) {
-                #expect(one.target == .cluster || next.target == .cluster, "master kills are spread out")
-            }
-        }
+    func chosenLength(_ options: [String]) throws {
+        let size = try Compare.parse(options).amount()
+        #expect(!CompareRound.schedule(size, targets: CompareTarget.modes).contains { $0.isOverdue(size, after: 1000) })
     }
 
     // MARK: Failover of Redis
@@ -109,13 +95,6 @@ struct CompareTests {
         #expect(report.violations.map(\.name) == [.inconsistentOffsets])
     }
 
-    @Test("without redis-server only cluster mode is run")
-    func alone() {
-        let schedule = CompareSchedule(workloads: CompareWorkload.allCases, targets: [.cluster], size: .quick)
-        #expect(!schedule.steps.isEmpty)
-        #expect(schedule.steps.allSatisfy { $0.target == .cluster })
-    }
-
     // MARK: Summary
 
     private func histogram(_ milliseconds: UInt64) -> Histogram<UInt64> {
@@ -153,7 +132,7 @@ struct CompareTests {
         )
     }
 
-    private func kill(_ silence: Double, raw: Double? = nil) -> FailoverRound.Result {
+    private func kill(_ silence: Double, lost: UInt64 = 0) -> FailoverRound.Result {
         FailoverRound.Result(
             victim: "n1, owner",
             longest: silence,
@@ -163,11 +142,11 @@ struct CompareTests {
             attempted: 100,
             acknowledged: 100,
             latency: histogram(2),
-            delivery: DeliveryCounts(delivered: 100),
-            violations: [],
+            delivery: DeliveryCounts(delivered: 100, lost: lost),
+            violations: lost > 0 ? ["\(lost) x lost-write"] : [],
             remarks: "",
             timeline: [1, 2, 3],
-            raw: raw.map { FailoverRound.Raw(longest: $0, delivery: DeliveryCounts(delivered: 7), timeline: [4]) }
+            raw: nil
         )
     }
 
@@ -178,60 +157,63 @@ struct CompareTests {
         results.fanOut[.redis] = [64: [fanOut(50)]]
         results.guaranteed[.cluster] = [guaranteed(1000), guaranteed(3000), guaranteed(1600)]
         results.guaranteed[.redisMode] = [guaranteed(1000)]
-        results.failovers[.cluster] = [kill(50), kill(60), kill(70)]
-        results.failovers[.redisMode] = [kill(7000, raw: 6500)]
+        results.latency = [.cluster: [guaranteed(500)], .redisMode: [guaranteed(500)]]
+        results.failovers = [.cluster: [kill(50), kill(60), kill(70)], .redisMode: [kill(30), kill(30), kill(90)]]
+        results.redisFailovers = [kill(7000, lost: 3)]
         return results
     }
 
-    private func summary(_ results: CompareResults, redis missing: String? = nil) -> CompareSummary {
-        CompareSummary(
-            results: results,
-            workloads: [.fanOut, .guaranteed, .failover],
-            amount: .quick,
-            missing: [.redis: missing, .redisMode: missing, .nats: "no nats-server found"].compactMapValues { $0 }
+    private func summary(_ results: CompareResults) -> CompareSummary {
+        CompareSummary(results: results, amount: .standard, targets: CompareTarget.allCases)
+    }
+
+    private func board(_ results: CompareResults, isOptimized: Bool = true, isInMemory: Bool = false) -> Scoreboard {
+        let redis = RedisSetup(binary: "redis-server", version: "7.0.15", topology: .sentinel, fsync: .everysec)
+        return Scoreboard(
+            summary(results).measurements,
+            .standard,
+            CompareConditions(redis: redis, messageSize: 128, isOptimized: isOptimized, isInMemory: isInMemory)
         )
     }
 
-    @Test("one report has cluster mode, redis mode and Redis in columns, figure by figure")
-    func sideBySide() throws {
-        let table = BenchmarkReport.Detail.sideBySide(summary(results()).measurements)
-        #expect(
-            table.columns == [
-                "scenario", "figure", "cluster mode", "redis mode", "redis", "nats", "nchan",
-                "cluster / redis mode", "cluster / redis",
-            ]
-        )
-        let scenario = CompareScenario.fanOut(CompareSize.quick.subscribers, 64)
-        let rate = try #require(table.rows.first { $0[0] == scenario && $0[1] == "op/s" })
-        #expect(
-            Array(rate[2...]) == ["200", "100", "50.0", "not run", "not run", "2.00", "4.00"],
-            "medians and their ratios"
-        )
-        let publish = try #require(table.rows.first { $0[0] == CompareScenario.guaranteed && $0[1] == "op/s" })
-        #expect(Array(publish[2...]) == ["1600", "1000", "not run", "", "", "1.60", ""])
-        let memory = try #require(table.rows.first { $0[0] == scenario && $0[1] == "RSS MiB" })
-        #expect(memory[2] == "3.00")
-        for figure in ["mean ms", "p95 ms", "p99 ms", "CPU us/op", "descriptors", "lost", "duplicated", "reordered"] {
-            #expect(table.rows.contains { $0[1] == figure }, "\(figure)")
-        }
-        #expect(table.rows.contains { $0[0] == CompareScenario.failover && $0[1] == "silence ms" })
+    @Test("the table has the medians and losses of both modes, and keeps a killed node apart from a killed master")
+    func table() {
+        let board = board(results())
+        #expect(board.sides.map(\.name) == ["cluster mode", "Redis mode"])
+        #expect(board.sections.count == 4 && board.sections[2].title == "A Vencejo node is killed (3 times)")
+        #expect(board.sections[0].rows.map(\.cells) == [["1,600", "1,000"], ["200", "100"]])
+        #expect(board.sections[2].rows.map(\.cells) == [["60.0 ms", "30.0 ms"], ["0 of 300", "0 of 300"]])
+        #expect(board.sections[3].rows.map(\.cells) == [["has no Redis", "7,000 ms"], ["has no Redis", "3 of 100"]])
+        #expect(board.charts.last?.bars.map(\.text) == ["60.0 ms, 0 lost", "30.0 ms, 0 lost", "7,000 ms, 3 lost"])
     }
 
-    @Test("what was not run says so and why, and has no figures")
-    func notRun() throws {
+    @Test("the terminal gets 80 columns, with bars in proportion to their figures")
+    func terminal() {
         var results = results()
-        results.fanOut[.redis] = nil
-        results.fanOut[.redisMode] = nil
-        results.guaranteed[.redisMode] = nil
-        results.failovers[.redisMode] = nil
-        let lines = summary(results, redis: "no redis-server found").measurements
-        for line in lines where line.target.hasPrefix("redis") {
-            #expect(line.notRun != nil && line.rate == nil && line.latency == nil, "\(line.scenario)")
-        }
-        #expect(lines.contains { $0.target == "redis mode" && $0.notRun == "no redis-server found" })
-        #expect(lines.contains { $0.target == "nats" && $0.notRun == "no nats-server found" })
-        let goals = Goal.comparing(lines)
-        #expect(goals.allSatisfy { $0.isMet == nil && $0.verdict == "not measured" }, "nothing is invented")
+        results.guaranteed = [.cluster: [guaranteed(1_000_010)], .redisMode: [guaranteed(500_005)]]
+        let text = board(results, isOptimized: false).text(machine: String(repeating: "a long name ", count: 10))
+        let lines = text.split(separator: "\n")
+        #expect(lines.allSatisfy { $0.count <= 80 }, "\(text)")
+        let bars = lines.filter { $0.contains("█") }.prefix(2)
+        #expect(bars.map { $0.count { $0 == "█" } } == [34, 17])
+        #expect(bars.map { $0.split(separator: " ").last } == ["1,000,010", "500,005"])
+    }
+
+    @Test("a debug build, and files that are not on a disk, get a warning")
+    func warnings() {
+        #expect(board(results()).warnings.isEmpty)
+        #expect(board(results(), isOptimized: false).text(machine: "").contains("Warning: This build is not optimized"))
+        #expect(board(results(), isInMemory: true).text(machine: "").contains("TMPDIR"))
+    }
+
+    @Test("neither a slower cluster mode nor a loss with Redis's master fails the run, but a loss with a node does")
+    func verdict() {
+        var results = results()
+        results.guaranteed[.cluster] = [guaranteed(1)]
+        results.failovers[.cluster] = [kill(9000)]
+        #expect(summary(results).breaches(Thresholds()) == [])
+        results.failovers[.cluster] = [kill(50, lost: 1)]
+        #expect(summary(results).breaches(Thresholds()).contains("cluster mode: 1 x lost-write"))
     }
 
     @Test("an aborted load is reported with the reason, and fails the run")
@@ -240,11 +222,12 @@ struct CompareTests {
         results.guaranteed[.cluster] = nil
         results.fail(.guaranteed, .cluster, "the server closed 2 connections")
         let summary = summary(results)
-        #expect(summary.breaches == ["guaranteed, cluster mode: the server closed 2 connections"])
+        #expect(summary.breaches(Thresholds()) == ["guaranteed, cluster mode: the server closed 2 connections"])
         let line = summary.measurements.first {
             $0.scenario == CompareScenario.guaranteed && $0.target == "cluster mode"
         }
         #expect(line?.notRun == "the server closed 2 connections")
+        #expect(board(results).sections[0].rows[0].cells == ["failed", "1,000"])
     }
 
     @Test("losses of all rounds are added up")
@@ -271,24 +254,6 @@ struct CompareTests {
     }
 
     // MARK: Targets
-
-    @Test("the figures decide whether targets are met, including at the boundaries")
-    func goals() throws {
-        var results = results()
-        var goals = Goal.comparing(summary(results).measurements)
-        #expect(goals.map(\.name) == ["guaranteed rooms", "silence at failover"])
-        #expect(goals[0].measured == 1.6 && goals[0].verdict == "met")
-        // The shorter of what redis mode and Redis itself showed: the harder comparison.
-        #expect(goals[1].measured == 60.0 / 6500 && goals[1].isMet == true)
-        results.guaranteed[.cluster] = [guaranteed(1500)]
-        results.failovers[.cluster] = [kill(1300)]
-        goals = Goal.comparing(summary(results).measurements)
-        #expect(goals.map(\.verdict) == ["met", "met"])
-        results.guaranteed[.cluster] = [guaranteed(1499)]
-        results.failovers[.cluster] = [kill(1301)]
-        goals = Goal.comparing(summary(results).measurements)
-        #expect(goals.map(\.verdict) == ["not met", "not met"])
-    }
 
     @Test("the RESP server's goals use the slowest command of each depth, and Pub/Sub's CPU")
     func shimGoals() {
@@ -357,7 +322,7 @@ struct CompareTests {
 
     // MARK: Settings
 
-    @Test("the Sentinels and the nodes of redis mode have the usual settings and WAIT 1")
+    @Test("the Sentinels and the nodes of Redis mode have the usual settings and WAIT 1")
     func settings() {
         let sentinel = RedisReplication.sentinelFile(port: 1, master: 2, directory: "/tmp")
         for line in [

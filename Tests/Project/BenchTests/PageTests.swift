@@ -25,6 +25,14 @@ struct PageTests {
             machine: "2 x <processor>",
             parameters: [.init(name: "size", value: "128")],
             measurements: [ours, theirs],
+            scoreboard: Scoreboard(
+                title: "<broken>",
+                warnings: ["<broken>"],
+                sides: [.init(name: "<broken>", setup: "<broken>")],
+                sections: [.init(title: "<broken>", rows: [.init(name: "<broken>", cells: ["<broken>"])])],
+                charts: [.init(title: "<broken>", bars: [.init(side: "", label: "<broken>", value: 0, text: "<")])],
+                notes: ["<broken>"]
+            ),
             goals: [
                 Goal(name: "one", required: "1.5 x", limit: 1.5, isMinimum: true, measured: 1.6, remarks: "r"),
                 Goal(name: "two", required: "0.2 x", limit: 0.2, isMinimum: false, measured: 0.3, remarks: "r"),
@@ -86,8 +94,8 @@ struct PageTests {
         }
         #expect(!page.contains("<broken>") && !page.contains("<processor>"))
         #expect(page.contains("a &lt;b&gt; &amp; &quot;c&quot;"))
-        // Rate, CPU, silence, failures, latency and the timeline.
-        #expect(page.components(separatedBy: "<svg ").count == 1 + 6)
+        // The chart, the timeline, rate, CPU, silence, failures and latency.
+        #expect(page.components(separatedBy: "<svg ").count == 1 + 7)
         #expect(unbalanced(page).isEmpty, "\(unbalanced(page))")
     }
 

@@ -27,6 +27,9 @@ extension RealProcesses {
                 ("faults --threads 0", "--threads must be 1 to 256"),
                 ("publish --seconds 0", "--seconds must be more than 0"),
                 ("failover --interval-ms 0", "--interval-ms must be at least 0.1"),
+                ("compare --redis-server /nowhere/redis-server", "apt install redis-server"),
+                ("compare --redis-server /bin/true", "install Redis 7 or newer"),
+                ("compare --html /nowhere/page.html", "name a file in a writable directory with --html"),
                 ("overload --vencejo /bin/false", "(exit code 1)"),
                 ("overload --vencejo /bin", "--vencejo must name an executable file"),
             ]
@@ -62,7 +65,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "one command puts cluster mode, redis mode and Redis side by side",
+            "the full comparison measures cluster mode, Redis mode and Redis under every load that each can run",
             .thorough,
             .enabled(if: RedisProcess.isInstalled, "needs redis-server"),
             .timeLimit(.minutes(8))
@@ -71,76 +74,51 @@ extension RealProcesses {
             let result = try await BenchProgram.run(
                 [
                     "compare", "--rounds", "1", "--seconds", "0.5", "--subscribers", "60", "--clients", "90",
-                    "--publishers", "6", "--kills", "1", "--redis-kills", "1", "--quick",
+                    "--publishers", "6", "--kills", "1", "--redis-kills", "1", "--full",
                 ],
                 within: 400
             )
             let report = result.report
-            #expect(result.lines.contains { $0.hasPrefix("Side by side") }, "\(result.lines.suffix(20))")
-            let violations = report.details.first { $0.title.hasPrefix("What redis mode's clients saw") }?.rows ?? []
-            let scenarios = Set(report.measurements.map(\.scenario))
-            #expect(scenarios.count == 5)
-            for scenario in scenarios {
-                for target in ["cluster mode", "redis mode", "redis"] {
-                    let line = try #require(
-                        report.measurements.first { $0.scenario == scenario && $0.target == target }
-                    )
-                    if scenario.hasPrefix("guaranteed"), target == "redis" {
-                        #expect(line.notRun?.hasPrefix("Pub/Sub keeps nothing") == true)
-                        continue
-                    }
-                    #expect(line.notRun == nil, "\(scenario), \(target): \(line.notRun ?? "")")
-                    if scenario.hasPrefix("kill") {
-                        #expect(line.silenceMilliseconds ?? 0 > 0)
-                    } else {
-                        #expect(line.rate ?? 0 > 0 && line.cpuMicroseconds ?? -1 >= 0, "\(line)")
-                        #expect(line.latency?.count ?? 0 > 0)
-                    }
-                    // Pub/Sub clients lose what is published while they are disconnected. No other loss is allowed.
-                    guard target != "redis", let delivery = line.delivery else { continue }
-                    #expect(delivery.delivered > 0)
-                    #expect(
-                        delivery.lost == 0 && delivery.duplicated == 0 && delivery.reordered == 0,
-                        "\(violations) \(line)"
-                    )
+            #expect(result.exit == .code(0), "\(result.lines.suffix(20))")
+            let counts = ["cluster mode", "Redis mode", "redis"].map { target in
+                report.measurements.count { $0.target == target }
+            }
+            #expect(counts == [7, 8, 4])
+            for line in report.measurements {
+                if line.scenario.hasPrefix("kill") {
+                    #expect(line.silenceMilliseconds ?? 0 > 0, "\(line)")
+                } else {
+                    #expect(line.rate ?? 0 > 0 && line.latency?.count ?? 0 > 0, "\(line)")
                 }
+                // Pub/Sub clients lose what is published while they are disconnected. No other loss is allowed.
+                guard line.target != "redis", let delivery = line.delivery else { continue }
+                #expect(delivery.delivered > 0 && delivery.isClean, "\(line) \(report.details.last?.rows ?? [])")
             }
             let storm = report.measurements.first { $0.scenario.hasPrefix("resume storm") && $0.target == "redis" }
             #expect(storm?.delivery?.lost ?? 0 > 0, "Pub/Sub keeps nothing, and the report says so")
-            #expect(report.goals.map(\.name) == ["guaranteed rooms", "silence at failover"])
-            #expect(report.goals.allSatisfy { $0.measured != nil })
-            #expect(report.details.map(\.title).starts(with: ["Side by side", "Concurrency", "Scalability"]))
-            // A debug build misses the performance targets. No other check may fail.
-            #expect(
-                report.breaches.allSatisfy {
-                    $0.hasPrefix("target missed: ") && $0.contains("cluster mode") && $0.contains("against")
-                },
-                "\(report.breaches)"
-            )
-            #expect(result.page.hasSuffix("</html>\n") && result.page.contains("<svg "))
+            #expect(report.details.map(\.title) == ["Concurrency", "Scalability", "Kills"])
         }
 
-        @Test("without redis-server its columns are marked, and the command succeeds", .timeLimit(.minutes(3)))
-        func withoutRedis() async throws {
+        @Test(
+            "the comparison shows its progress, and ends with figures of both modes, a plot and the path of its page",
+            .enabled(if: RedisProcess.isInstalled, "needs redis-server"),
+            .timeLimit(.minutes(3))
+        )
+        func shortComparison() async throws {
             let result = try await BenchProgram.run(
-                [
-                    "compare", "--workloads", "fan-out,guaranteed", "--rounds", "1", "--seconds", "0.3",
-                    "--subscribers", "20", "--publishers", "3", "--quick", "--redis-server", "/nowhere/redis-server",
-                ],
+                ["compare", "--workloads", "latency", "--rounds", "1", "--seconds", "0.3"],
                 within: 120
             )
             #expect(result.exit == .code(0), "\(result.lines.suffix(20))")
-            let redis = result.report.measurements.filter { $0.target.hasPrefix("redis") }
-            #expect(redis.count == 6)
-            for line in redis {
-                #expect(
-                    line.notRun == "no /nowhere/redis-server found" || line.notRun?.hasPrefix("Pub/Sub keeps") == true
-                )
-                #expect(line.rate == nil && line.delivery == nil)
-            }
-            let ours = result.report.measurements.filter { $0.target == "cluster mode" }
-            #expect(ours.count == 3 && ours.allSatisfy { $0.rate ?? 0 > 0 })
-            #expect(result.report.goals.allSatisfy { $0.measured == nil })
+            #expect(result.lines.contains("[0%] Redis mode: measuring latency (1)"))
+            #expect(result.report.measurements.map(\.target) == ["cluster mode", "Redis mode"])
+            #expect(result.lines.contains { $0.contains("median") && $0.ranges(of: " ms").count == 2 })
+            #expect(result.lines.contains { $0.contains("█") })
+            #expect(result.lines.contains { $0.hasPrefix("Plots for a browser: /") })
+            #expect(result.page.contains("<svg "))
+            #if DEBUG
+                #expect(result.lines.contains { $0.hasPrefix("Warning: This build is not optimized") })
+            #endif
         }
 
         @Test("p99 of GET and SET over RESP is under 10 ms", .thorough, .timeLimit(.minutes(5)))
