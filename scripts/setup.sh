@@ -73,16 +73,19 @@ show_progress() {
 }
 
 # Plain `swift build`, whose products it shares. With jemalloc and huge pages, the compiler spends less time on
-# allocations and page faults.
+# allocations and page faults. The build system is the default of Swift 6.3, not of 6.4 (docs/internals/building.md).
 compile() {
     local allocator=()
     ! is_installed libjemalloc2 || allocator=(LD_PRELOAD=libjemalloc.so.2 "MALLOC_CONF=thp:always,dirty_decay_ms:-1")
-    env "${allocator[@]}" swift build "$@" 2>&1 | show_progress
+    env "${allocator[@]}" swift build --build-system native "$@" 2>&1 | show_progress
     return "${PIPESTATUS[0]}"
 }
 
 # Debug information would take a quarter of the time, and the packages are stripped.
 compile_release() { compile -c release -debug-info-format none "$@"; }
+
+# The programs that the packages contain.
+compile_programs() { compile_release --product vencejo && compile_release --product bench; }
 
 # The full test run needs optimized cores. They have a folder of their own, so that .build stays quick to rebuild.
 compile_optimized() {

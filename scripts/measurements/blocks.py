@@ -111,9 +111,21 @@ def compare(report: Report) -> str:
     rows = measurements(report, "guaranteed publish, acknowledged")
     for row in rows:
         row["rate"] = spread(row["rate"], re.search(r"rounds ([^/]+)", row["remarks"])[1])
-        kills = [kill for kill in detail(report, "Kills") if kill["target"] == row["target"]]
-        row["pause"] = spread_of([float(kill["longest silence ms"]) for kill in kills])
-    return table(rows, "target=system", "rate=publishes/s", "pause=pause after `kill -9`, ms")
+        for line in measurements(report, "guaranteed publish, delivered one at a time"):
+            if line["target"] == row["target"]:
+                row["latency"] = f"{number(line['p50'])} / {number(line['p99'])}"
+        for victim in "a node", "Redis's master":
+            kills = [kill for kill in detail(report, "Kills") if kill["killed"] == victim]
+            pauses = [float(kill["longest silence ms"]) for kill in kills if kill["target"] == row["target"]]
+            row[victim] = spread_of(pauses)
+    return table(
+        rows,
+        "target=system",
+        "rate=publishes/s",
+        "latency=latency p50 / p99, ms",
+        "a node=pause without a node, ms",
+        "Redis's master=pause without the master, ms",
+    )
 
 
 def memory(report: Report) -> str:

@@ -41,8 +41,8 @@ SECTIONS = [
     hold("crowd", 120, "100k --publish-rate 100 --seconds 50"),
     Section(
         "compare",
-        200,
-        "compare --workloads guaranteed,failover --rounds 5 --seconds 10 --kills 5 --redis-kills 5",
+        300,
+        "compare --workloads guaranteed,latency,failover,redis-failover --rounds 5 --seconds 10 --kills 5 --redis-kills 5",
         f"{BRIEFLY} --kills 1 --redis-kills 1",
     ),
     Section(

@@ -10,7 +10,7 @@ extension RealProcesses {
         private static let hasTools = ["strip", "readelf", "tar"].allSatisfy { installed($0) != nil }
 
         @Test(
-            "the tarball and the Debian package contain a working binary and the files to install it",
+            "the tarball and the Debian package contain working programs and the files to install them",
             .thorough,
             .enabled(if: hasTools, "needs strip, readelf and tar"),
             .timeLimit(.minutes(3))
@@ -30,8 +30,10 @@ extension RealProcesses {
                 try await Self.run("/usr/bin/tar", ["-xzf", tarball, "-C", packages])
                 let folder = String(tarball.dropLast(".tar.gz".count))
                 try await Self.tryOut(folder + "/vencejo", cluster.configurationPath)
+                try await Self.compare(with: folder + "/bench", in: packages)
                 let files = try FileManager.default.contentsOfDirectory(atPath: folder)
                 #expect(files.filter { $0.hasPrefix("cluster.toml") } == ["cluster.toml.sample"])
+                #expect(files.contains("examples"))
                 let unit = try String(contentsOfFile: folder + "/vencejo@.service", encoding: .utf8)
                 #expect(unit.hasPrefix("[Unit]\n") && unit.contains("\nExecStart=/usr/local/bin/vencejo serve "))
 
@@ -44,6 +46,7 @@ extension RealProcesses {
                     ["config", "check", "--config", root + "/usr/share/vencejo/cluster.toml"]
                 )
                 #expect(check.exit == .code(0), "\(check.lines)")
+                try await Self.compare(with: root + "/usr/bin/vencejo-bench", in: packages)
                 let installedUnit = root + "/usr/lib/systemd/system/vencejo@.service"
                 #expect(try String(contentsOfFile: installedUnit, encoding: .utf8).contains("=/usr/bin/vencejo serve "))
                 let depends = try await Executable.run(dpkg, ["--field", package, "Depends"]).lines.joined()
@@ -95,6 +98,17 @@ extension RealProcesses {
         private static func run(_ program: String, _ arguments: [String]) async throws {
             let result = try await Executable.run(program, arguments)
             #expect(result.exit == .code(0), "\(result.lines)")
+        }
+
+        /// Without `--vencejo`, so that `bench` has to find the program beside it.
+        private static func compare(with bench: String, in directory: String) async throws {
+            let options = "compare --workloads latency --rounds 1 --seconds 0.1 --no-redis --html"
+            let result = try await Executable.run(
+                bench,
+                options.components(separatedBy: " ") + [directory + "/compare.html"],
+                within: 60
+            )
+            #expect(result.exit == .code(0) && result.lines.contains { $0.contains("median") }, "\(result.lines)")
         }
 
         /// Runs a cluster with the program, and publishes to it.
