@@ -72,7 +72,7 @@ struct ServerOptions: ParsableArguments {
 
 /// The options for the report's files.
 struct OutputOptions: ParsableArguments {
-    @Option(defaultAsFlag: "-", help: "Write the report as JSON to a file, or - for standard output.")
+    @Option(defaultAsFlag: "-", parsing: .next, help: "Write the report as JSON to a file, or - for standard output.")
     var json: String?
     @Option(help: "Write the report as Markdown to a file, or - for standard output.")
     var markdown: String?
