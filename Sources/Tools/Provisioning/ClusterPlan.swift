@@ -75,6 +75,7 @@ package struct ClusterPlan {
         id = \(SettingText.quote(machine.node))
         host = \(SettingText.quote(machine.host))
         zone = \(SettingText.quote(machine.zone))
+        sentinel_port = 26379  # tells Redis clients without a load balancer which node to use
         data_dir = \(SettingText.quote("\(dataDirectory)/\(machine.node)"))
 
         """

@@ -5,7 +5,7 @@ from harness.processes import TIED
 from harness.region import Region
 from harness.waiting import until
 
-GATEWAY, ADMIN, REDIS, GOSSIP = 8000, 9000, 6379, 7947
+GATEWAY, REDIS, GOSSIP = 8000, 6379, 7947
 # How many seconds anything may take on a busy machine.
 PATIENCE = 90
 

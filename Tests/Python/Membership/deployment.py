@@ -1,13 +1,12 @@
-"""Restarts, adds and removes nodes behind two balancers, and checks that no client is harmed.
+"""Restarts, adds and removes nodes behind the HAProxy sample, and checks that no client is harmed.
 
-Celery, RQ, Sidekiq and a pattern subscriber use a TCP balancer that checks /health/ready. SDK subscribers, a named
-consumer, an event stream and backends that never retry use the HAProxy sample.
+Celery, RQ, Sidekiq and a pattern subscriber use its Redis port. SDK subscribers, a named consumer, an event stream and
+backends that never retry use its HTTP port.
 """
 
 import argparse
 import logging
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -15,54 +14,18 @@ import time
 from collections import Counter
 
 import deployment_clients as clients
-from changing_cluster import ADMIN, GATEWAY, PATIENCE, REDIS, Cluster, port
+from changing_cluster import PATIENCE, Cluster
 
-from harness.checkout import ROOT
+from harness.balancer import haproxy_sample
 from harness.waiting import until
 
-# The balancers also list the node that joins later.
-NODES = range(4)
 # A busy machine causes no elections.
 TIMERS = {
     "raft.heartbeat_ms": 500, "raft.election_ms": 3000, "raft.control_election_ms": 3000,
     "liveness.keepalive_ms": 500, "liveness.suspect_ms": 2500,
 }  # fmt: skip
-TCP_BALANCER = """
-defaults
-    mode tcp
-    timeout connect 2s
-    # Workers wait for minutes in one command.
-    timeout client 1h
-    timeout server 1h
-    timeout check 2s
-    option redispatch 1
-
-listen redis
-    bind {address}
-    balance roundrobin
-    option httpchk GET /health/ready
-    default-server check inter 1s fall 2 rise 2
-"""
 # Of each broken promise, for each client.
 EXAMPLES = 3
-
-
-def adapted_sample(host):
-    """The shipped file with our addresses, for whichever user runs it."""
-
-    def servers(match):
-        """The two lists differ in whether they have cookies."""
-        lines = []
-        for index in NODES:
-            more = f" cookie n{index + 1}" if "cookie" in match[0] else ""
-            lines.append(f"    server n{index + 1} {host}:{port(GATEWAY, index)}{more}\n")
-        return "".join(lines)
-
-    text = (ROOT / "deploy/haproxy/haproxy.cfg").read_text()
-    text, lists = re.subn(r"(?m)(^ +server .*\n)+", servers, text)
-    text, binds = re.subn(r'bind ":\$', f'bind "{host}:$', text)
-    assert (lists, binds) == (2, 1), "the sample has changed its form"
-    return re.sub(r"(?m)^ +(user|group) .*\n| resolvers default$", "", text)
 
 
 class Drill:
@@ -90,7 +53,7 @@ class Drill:
         cluster.settings |= TIMERS
         cluster.start()
         cluster.await_status()
-        self.start_balancers(haproxy)
+        self.start_balancer(haproxy)
         for client in self.receivers:
             client.thread.start()
         for subscriber in self.subscribers:
@@ -101,16 +64,18 @@ class Drill:
             backend.thread.start()
         self.await_traffic()
 
-    def start_balancers(self, haproxy):
+    def start_balancer(self, haproxy):
         cluster, host = self.cluster, self.cluster.host
-        tcp = TCP_BALANCER.format(address=f"{host}:{clients.REDIS_BALANCER}")
-        tcp += "".join(f"    server n{n + 1} {host}:{port(REDIS, n)} port {port(ADMIN, n)}\n" for n in NODES)
-        environment = cluster.environment | {"PLAIN_PORT": str(clients.WEB_BALANCER)}
-        for name, text in [("sample", adapted_sample(host)), ("tcp", tcp)]:
-            (cluster.folder / f"{name}.cfg").write_text(text)
-            cluster.launch(name, haproxy, "-db", "-f", f"{name}.cfg", env=environment)
-            # HAProxy takes every server to be up until its first check.
-            until(lambda: "n4 is DOWN" in str(cluster.last_lines(name, 50)), lambda: cluster.last_lines(name, 9))
+        # It also lists the node that joins later.
+        (cluster.folder / "haproxy.cfg").write_text(haproxy_sample(host, 4))
+        variables = {"PLAIN_PORT": str(clients.WEB_BALANCER), "REDIS_BIND": f"{host}:{clients.REDIS_BALANCER}"}
+        cluster.launch("haproxy", haproxy, "-db", "-f", "haproxy.cfg", env=cluster.environment | variables)
+
+        def log():
+            return str(cluster.last_lines("haproxy", 50))
+
+        # HAProxy takes every server to be up until its first check.
+        until(lambda: "nodes/n4 is DOWN" in log() and "redis/n4 is DOWN" in log(), log)
 
     def await_traffic(self):
         """Waits until every client has received something new, from each of its rooms."""

@@ -2,6 +2,7 @@ import ArgumentParser
 import ClusterConfiguration
 import CommandKit
 import NodeAccess
+import Primitives
 import Provisioning
 
 /// `vencejo init`.
@@ -85,6 +86,20 @@ struct InitCommand: AsyncParsableCommand {
               install -g vencejo -m 640 NODE/* \(configDir)/
             \(preparation)  vencejo doctor --wait 2m
               systemctl enable --now vencejo@NODE
+            """
+        )
+        if plan.machines.count > 1 { listRedisAddresses(configuration) }
+    }
+
+    private func listRedisAddresses(_ configuration: ClusterConfiguration) {
+        let sentinels = configuration.nodes.map { hostAndPort($0.host, $0.sentinelPort) }.joined(separator: ",")
+        Output.line(
+            """
+
+            Give Redis clients an address that survives a node. Their password is VENCEJO_RESP_PASSWORD in secrets.env.
+              One URL    rediss://:PASSWORD@BALANCER:6379, from the HAProxy sample with REDIS_BIND set
+              Sentinels  \(sentinels) (master \(configuration.resp.sentinelMaster), TLS with server-ca.crt)
+            See docs/redis/connecting.md.
             """
         )
     }

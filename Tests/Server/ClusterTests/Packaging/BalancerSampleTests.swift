@@ -38,5 +38,23 @@ extension RealProcesses {
             .enabled(if: haproxyProgram != nil, "needs HAProxy")
         )
         func behindHAProxy() async throws { try await drill(try #require(haproxyProgram)) }
+
+        @Test(
+            "a Redis client that knows only the HAProxy sample's URL goes on while each node is killed in turn",
+            .enabled(if: haproxyProgram != nil && Python.hasRedis, "needs HAProxy and redis-py")
+        )
+        func redisAddress() async throws { try await drillRedisAddress("kills") }
+
+        @Test(
+            "the Redis addresses of `vencejo init` and the HAProxy sample are safe, and outlast other faults",
+            .thorough,
+            .enabled(if: haproxyProgram != nil && Python.hasRedis, "needs HAProxy and redis-py"),
+            arguments: ["drain", "freeze", "idleness", "no_password", "no_quorum", "sentinels"]
+        )
+        func drillRedisAddress(_ name: String) async throws {
+            let arguments = [try Executable.vencejo(), name]
+            let result = try await Python.run("Redis/one_address.py", arguments, within: 300)
+            #expect(result.exit == .code(0), "\(result.lines.suffix(40).joined(separator: "\n"))")
+        }
     }
 }

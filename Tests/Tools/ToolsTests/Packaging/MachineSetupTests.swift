@@ -29,6 +29,7 @@ import Testing
         plan.configurationDirectory = directory + "/b"
         var configuration = try ClusterFiles.create(plan, in: directory)
         #expect(configuration.nodes.map(\.zone) == ["n1", "east", "n3"])
+        #expect(configuration.nodes.map(\.sentinelPort) == [26379, 26379, 26379])
         #expect(configuration.admin.host == "::", "one machine has an IPv6 address")
         let report = ProductionReport(configuration)
         #expect(report.openings + report.recommendations == [])
