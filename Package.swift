@@ -166,7 +166,7 @@ targets["Sources/Redis"] = [
 ]
 targets["Sources/Server"] = [
     .target(name: "Assets", exclude: ["Console", "chat.html", "outbox.js"]),
-    shell("ClusterConfiguration", ["HTTP", "RESP", "SWIM", "TOML"]),
+    shell("ClusterConfiguration", ["HTTP", "JSON", "RESP", "SWIM", "TOML"]),
     shell("Admin", ["Access", "CZLib", "Channels", "HTTP", "Logging", "Tracing"]),
     shell("BackupLogs", ["Broker", "LogStorage", "SystemOpenSSL"]),
     shell("BackupEngine", ["Admin", "BackupLogs", "ClusterConfiguration", "Sessions"]),

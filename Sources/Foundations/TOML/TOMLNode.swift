@@ -24,10 +24,18 @@ package enum TOMLNode: Equatable, Sendable {
 package struct TOMLMember: Equatable, Sendable {
     package let key: String
     package let value: TOMLNode
+    /// Where the document first names the key, 1-based. Nil if the member is not from a document.
+    package let line: Int?
 
-    package init(key: String, value: TOMLNode) {
+    package init(key: String, value: TOMLNode, line: Int? = nil) {
         self.key = key
         self.value = value
+        self.line = line
+    }
+
+    /// The layout of a document is not part of its content.
+    package static func == (one: TOMLMember, other: TOMLMember) -> Bool {
+        one.key == other.key && one.value == other.value
     }
 }
 

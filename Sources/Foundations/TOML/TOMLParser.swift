@@ -5,6 +5,8 @@ struct TOMLParser {
     private var position = 0
     private var tables = TOMLTables()
     private var values = 0
+    /// The position of the last key, and its line.
+    private var counted = (position: 0, line: 1)
 
     init(_ bytes: [UInt8]) { self.bytes = bytes }
 
@@ -94,15 +96,17 @@ struct TOMLParser {
 
     private mutating func key() throws(TOMLSyntaxError) -> TOMLKey {
         let start = position
+        let line = counted.line + bytes[counted.position..<start].count { $0 == UInt8(ascii: "\n") }
+        counted = (start, line)
         for quote: Unicode.Scalar in ["\"", "'"] where take(quote) {
-            return TOMLKey(text: try text(quote, from: start, isMultiline: false), position: start)
+            return TOMLKey(text: try text(quote, from: start, isMultiline: false), position: start, line: line)
         }
         while let next, TOMLParser.isNamePart(next) { position += 1 }
         if position == start {
             if let next, next >= 0x80 { throw refusal(TOMLParser.nameRule) }
             throw refusal("a name is missing here, or has a character that needs double quotes around the name")
         }
-        return TOMLKey(text: String(decoding: bytes[start..<position], as: UTF8.self), position: start)
+        return TOMLKey(text: String(decoding: bytes[start..<position], as: UTF8.self), position: start, line: line)
     }
 
     // MARK: Values

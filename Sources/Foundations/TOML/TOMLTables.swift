@@ -3,6 +3,7 @@ struct TOMLKey {
     let text: String
     /// Where it begins in the document.
     let position: Int
+    let line: Int
 }
 
 /// `a.b.c`: the table `b` in the table `a`, and the key `c` in it.
@@ -85,7 +86,7 @@ struct TOMLTables {
                     case .table(let inner): node(inner)
                     case .list(let list): .array(lists[list].map(node))
                     }
-                return TOMLMember(key: member.key.text, value: value)
+                return TOMLMember(key: member.key.text, value: value, line: member.key.line)
             }
         )
     }

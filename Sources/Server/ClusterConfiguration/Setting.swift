@@ -82,6 +82,8 @@ struct Setting<Section: Sendable>: Sendable {
 struct Refusal: Sendable {
     var subpath = ""
     var value: TOMLNode?
+    /// That of an unknown key.
+    var line: Int?
     let reason: String
 }
 
@@ -383,7 +385,8 @@ extension Setting {
                 guard case .table(let members) = node else { return Refusal(reason: "must be a table of \(keys)") }
                 for member in members {
                     guard let setting = settings.first(where: { $0.key == member.key }) else {
-                        return Refusal(subpath: member.key, reason: "unknown key; this table has \(keys)")
+                        let reason = UnknownKey.reason(member.key, among: settings.map(\.key))
+                        return Refusal(subpath: member.key, line: member.line, reason: reason)
                     }
                     if let refusal = setting.assign(member.value, &section[keyPath: path]) {
                         return Refusal(subpath: member.key, value: member.value, reason: refusal.reason)

@@ -1,4 +1,5 @@
 import ArgumentParser
+import CommandKit
 import Glibc
 import NodeKit
 
@@ -72,6 +73,10 @@ struct Vencejo: AsyncParsableCommand {
         // does once it has something to drain, its container could only be stopped with SIGKILL.
         if getpid() == 1 {
             for number in [SIGTERM, SIGINT] { signal(number) { _exit(128 + $0) } }
+        }
+        if let mistake = MisspeltCommand(in: Array(CommandLine.arguments.dropFirst()), of: self) {
+            Output.error("Error: \(mistake)")
+            exit(withError: ExitCode.validationFailure)
         }
         await main(nil)
     }

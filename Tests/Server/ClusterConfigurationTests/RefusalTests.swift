@@ -20,7 +20,7 @@ private func problems(_ load: () throws -> ClusterConfiguration) throws -> [Stri
             ("mode = \"cluster\"", "mode = \"kluster\"", "cluster.mode = \"kluster\": must be one of \"cluster\", "),
             ("mode = \"cluster\"", "mode = 3", "cluster.mode = 3: must be one of"),
             ("mode = \"cluster\"", "mode = \"redis\"", "cluster.mode = \"redis\": set backplane = \"redis\" instead"),
-            ("name = \"vencejo\"", "nam = \"v\"", "cluster.nam: unknown key; [cluster] has name, id, mode,"),
+            ("name = \"vencejo\"", "nam = \"v\"", "cluster.nam: unknown key; did you mean name?"),
             ("name = \"vencejo\"", "name = \"a\\nb\"", "cluster.name = \"a\\nb\": must be 1...64 bytes of text"),
             ("partitions = 64", "partitions = 65", "cluster.partitions = 65: must be a power of two"),
             ("partitions = 64", "partitions = 32768", "cluster.partitions = 32768: must be 1...16384"),
@@ -59,8 +59,8 @@ private func problems(_ load: () throws -> ClusterConfiguration) throws -> [Stri
             ),
             ("time = \"7d\"", "time = \"7x\"", ".retention.time = \"7x\": must be a duration such as \"5s\""),
             (
-                "time = \"7d\"", "tim = \"7d\"",
-                ".retention.tim: unknown key; this table has time, count, bytes"
+                "time = \"7d\"", "age = \"7d\"",
+                ".retention.age: unknown key; this table has time, count, bytes"
             ),
             (
                 "message_ttl = \"60s\"", "retention = { count = 5 }",
@@ -81,7 +81,7 @@ private func problems(_ load: () throws -> ClusterConfiguration) throws -> [Stri
             ("ack_window = 256", "ack_timeout = \"30s\"", "limits.ack_timeout: unknown key"),
             (
                 "broadcast_room = \"ws_broadcast\"", "accept_rate = 1",
-                "gateway.accept_rate: unknown key; [gateway] has listen_backlog, broadcast_room"
+                "gateway.accept_rate: unknown key; this table has listen_backlog, broadcast_room"
             ),
             (
                 "room_name_bytes = 255", "room_name_bytes = 8",
@@ -112,7 +112,7 @@ private func problems(_ load: () throws -> ClusterConfiguration) throws -> [Stri
             ("suspect_ms = 400", "suspect_ms = 150", "liveness.suspect_ms = 150: must be at least 2 x liveness.keepal"),
             ("error_ratio = 0.001", "error_ratio = 1.5", "slo.error_ratio = 1.5: must be 0.0...1.0"),
             ("error_ratio = 0.001", "error_ratio = 2020-01-01", "slo.error_ratio = 2020-01-01: must be a number"),
-            ("[slo]", "[slow]", "slow: unknown key; there are [cluster], "),
+            ("[slo]", "[slow]", "slow: unknown key; did you mean [slo]?"),
             (
                 "allow_anonymous_on_public = false", "allow_anonymous_on_public = 0",
                 "_public = 0: must be true or false"
@@ -121,7 +121,7 @@ private func problems(_ load: () throws -> ClusterConfiguration) throws -> [Stri
     )
     func badValue(line: String, replacement: String, message: String) throws {
         let found = try problems { try SampleFile.load(replacing: line, with: replacement) }
-        #expect(found.contains { $0.hasPrefix("cluster.toml: ") && $0.contains(message) }, "reported: \(found)")
+        #expect(found.contains { $0.hasPrefix("cluster.toml:") && $0.contains(message) }, "reported: \(found)")
     }
 
     @Test("without gossip no nodes can join, so replicas must not outnumber nodes")
@@ -163,7 +163,9 @@ private func problems(_ load: () throws -> ClusterConfiguration) throws -> [Stri
         let keys = [
             "colour", "cluster.mode", "cluster.partitions", "limits.max_queue", "node[0].port", "node[0].data_dir",
         ]
-        for key in keys { #expect(found.contains { $0.hasPrefix("bad.toml: \(key)") }, "\(key) in \(found)") }
+        for key in keys {
+            #expect(found.contains { $0.hasPrefix("bad.toml:") && $0.contains(": \(key)") }, "\(key) in \(found)")
+        }
         #expect(found.contains { $0.hasPrefix("environment: VENCEJO_LIMITS_MAX_QEUE: no such setting") })
         #expect(found.contains { $0.hasPrefix("environment: VENCEJO_RAFT_TICK_MS = \"soon\": must be an integer") })
         #expect(found.count == 8)

@@ -452,7 +452,7 @@ extension ClusterConfiguration {
     /// Questionable settings that do not depend on the nodes.
     package var settingWarnings: [String] {
         var warnings = redisWarnings + secretWarnings + apiKeyWarnings + WebhookWarnings(configuration: self).all
-        warnings += openTelemetry.warnings
+        warnings += prefixWarnings + openTelemetry.warnings
         if !foreignVariables.isEmpty {
             warnings.append(
                 "ignoring \(foreignVariables.joined(separator: ", ")): variables for settings are named "

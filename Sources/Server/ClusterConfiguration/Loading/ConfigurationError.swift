@@ -21,6 +21,8 @@ package struct ConfigurationError: Error, Equatable, CustomStringConvertible {
 package struct ConfigurationProblem: Equatable, Sendable, CustomStringConvertible {
     /// The file's path, or `environment` for an override.
     package let source: String
+    /// The line of an unknown key.
+    package let line: Int?
     /// The position in the source, such as `node[2].gateway_port` (elements are numbered from 0) or
     /// `VENCEJO_LIMITS_MAX_SIZE`. Empty if the problem concerns the whole file.
     package let keyPath: String
@@ -29,8 +31,9 @@ package struct ConfigurationProblem: Equatable, Sendable, CustomStringConvertibl
     /// What is wrong and what is allowed.
     package let reason: String
 
-    package init(source: String, keyPath: String, value: String? = nil, reason: String) {
+    package init(source: String, line: Int? = nil, keyPath: String, value: String? = nil, reason: String) {
         self.source = source
+        self.line = line
         self.keyPath = keyPath
         self.value = value
         self.reason = reason
@@ -38,7 +41,7 @@ package struct ConfigurationProblem: Equatable, Sendable, CustomStringConvertibl
 
     /// `cluster.toml: node[2].gateway_port = 99999: must be 1...65535`.
     package var description: String {
-        var text = source
+        var text = line.map { "\(source):\($0)" } ?? source
         if !keyPath.isEmpty { text += ": " + keyPath }
         if let value { text += (keyPath.isEmpty ? ": " : " = ") + value }
         return text + ": " + reason

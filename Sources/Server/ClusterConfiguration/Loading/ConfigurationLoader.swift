@@ -102,8 +102,10 @@ extension ClusterConfiguration {
             if member.key == "heartbeat" {
                 decodeHeartbeats(member.value, &problems)
             } else if !SectionBinding.all.contains(where: { $0.name == member.key }) {
-                let known = SectionBinding.all.map { "[\($0.name)]" } + TableArrays.names.map { "[[\($0)]]" }
-                problems.add(member.key, "unknown key; there are \(known.joined(separator: ", ")), [heartbeat.<name>]")
+                let reason = UnknownKey.reason(member.key, among: SectionBinding.tableNames) {
+                    TableArrays.names.contains($0) ? "[[\($0)]]" : $0 == "heartbeat" ? "[heartbeat.<name>]" : "[\($0)]"
+                }
+                problems.add(member.key, line: member.line, reason)
             }
         }
     }

@@ -60,6 +60,9 @@ struct SectionBinding: Sendable {
         SectionBinding("opentelemetry", \.openTelemetry, ClusterConfiguration.OpenTelemetry.settings),
     ]
 
+    /// The keys of a file's top level.
+    static let tableNames = all.map(\.name) + TableArrays.names + ["heartbeat"]
+
     /// Reads one table. Unknown keys, missing required keys and invalid values are reported as problems. Settings that
     /// are not in the table keep the value that they have in `section`.
     static func read<Section>(
@@ -76,15 +79,17 @@ struct SectionBinding: Sendable {
         for member in members {
             let keyPath = "\(path).\(member.key)"
             guard let setting = settings.first(where: { $0.key == member.key }) else {
-                let known = settings.map(\.key).joined(separator: ", ")
+                let reason =
+                    RemovedSettings.reason(forKey: keyPath) ?? UnknownKey.reason(member.key, among: settings.map(\.key))
                 // Without the value, because the key may be a misspelt secret.
-                problems.add(keyPath, RemovedSettings.reason(forKey: keyPath) ?? "unknown key; [\(path)] has \(known)")
+                problems.add(keyPath, line: member.line, reason)
                 continue
             }
             guard let refusal = setting.assign(member.value, &section) else { continue }
             problems.add(
                 refusal.subpath.isEmpty ? keyPath : "\(keyPath).\(refusal.subpath)",
                 value: setting.isSecret ? nil : refusal.subpath.isEmpty ? member.value : refusal.value,
+                line: refusal.line,
                 refusal.reason
             )
         }
@@ -101,9 +106,9 @@ struct ProblemList {
 
     init(source: String) { self.source = source }
 
-    mutating func add(_ keyPath: String, value: TOMLNode? = nil, _ reason: String) {
+    mutating func add(_ keyPath: String, value: TOMLNode? = nil, line: Int? = nil, _ reason: String) {
         problems.append(
-            ConfigurationProblem(source: source, keyPath: keyPath, value: value?.rendered, reason: reason)
+            ConfigurationProblem(source: source, line: line, keyPath: keyPath, value: value?.rendered, reason: reason)
         )
     }
 

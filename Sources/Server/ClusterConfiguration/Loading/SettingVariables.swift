@@ -75,12 +75,11 @@ struct SettingVariables {
     /// Reports the variables that are left over. Returns those that name no section, and so may be an application's,
     /// such as `VENCEJO_URL`.
     func reportUnread(_ problems: inout ProblemList) -> [String] {
-        let sections = SectionBinding.all.map(\.name) + TableArrays.names + ["heartbeat"]
         var foreign: [String] = []
         for name in unread.keys.sorted() {
             if let reason = RemovedSettings.reason(forVariable: name) {
                 problems.add(variable: name, reason)
-            } else if sections.contains(where: { name.hasPrefix(SettingVariables.name($0 + ".")) }) {
+            } else if SectionBinding.tableNames.contains(where: { name.hasPrefix(SettingVariables.name($0 + ".")) }) {
                 problems.add(
                     variable: name,
                     "no such setting; write VENCEJO_<SECTION>_<KEY>, or VENCEJO_<TABLE>_<INDEX>_<KEY> for "

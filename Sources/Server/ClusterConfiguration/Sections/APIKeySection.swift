@@ -18,14 +18,9 @@ extension ClusterConfiguration {
     }
 
     var apiKeyWarnings: [String] {
-        var warnings = apiKeys.filter { $0.prefixes.joined().contains("*") }.map {
-            "API key \($0.name): the * in prefixes is not a wildcard; write only the beginning of the rooms' names"
-        }
         let callsBackend = !sessionHooks.isEmpty || !gateway.rpcURL.isEmpty || !gateway.routes.isEmpty
-        if callsBackend, !allAPIKeys.isEmpty, auth.hookKey.isEmpty, auth.hookHeaders.isEmpty {
-            warnings.append("hooks and RPC calls have no X-API-Key, because API keys are never sent: set auth.hook_key")
-        }
-        return warnings
+        guard callsBackend, !allAPIKeys.isEmpty, auth.hookKey.isEmpty, auth.hookHeaders.isEmpty else { return [] }
+        return ["hooks and RPC calls have no X-API-Key, because API keys are never sent: set auth.hook_key"]
     }
 
     func validateAPIKeys(_ problems: inout ProblemList) {

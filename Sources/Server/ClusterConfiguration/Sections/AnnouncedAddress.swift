@@ -55,7 +55,8 @@ extension ClusterConfiguration.AnnouncedAddress {
         var problems = ProblemList(source: "")
         SectionBinding.read(table, path: path, Self.settings, into: &self, &problems)
         guard let problem = problems.problems.first else { return nil }
-        return Refusal(subpath: String(problem.keyPath.dropFirst(path.count + 1)), reason: problem.reason)
+        let key = String(problem.keyPath.dropFirst(path.count + 1))
+        return Refusal(subpath: key, line: problem.line, reason: problem.reason)
     }
 }
 
