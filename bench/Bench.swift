@@ -1,6 +1,6 @@
 import ArgumentParser
 import CPosixShims
-import Foundation
+import FoundationEssentials
 import Glibc
 
 /// The benchmark program: starts the servers, puts load on them, checks what they delivered, and reports the cost.
@@ -49,7 +49,7 @@ struct ServerOptions: ParsableArguments {
         _ = vencejo_raise_descriptor_limit(&soft, &hard)
         ChildProcesses.installCleanUp()
         let workspace = try Workspace(keep: keep)
-        if keep { try? FileHandle.standardError.write(contentsOf: Data("servers' files: \(workspace.path)\n".utf8)) }
+        if keep { writeAll("servers' files: \(workspace.path)\n".utf8, to: STDERR_FILENO) }
         if syncDelay > 0 { try SlowDisk.begin(milliseconds: syncDelay, workspace) }
         return workspace
     }
@@ -119,13 +119,13 @@ func describeMachine() -> String {
     var model = "processor"
     if let text = try? String(contentsOfFile: "/proc/cpuinfo", encoding: .utf8) {
         for line in text.split(separator: "\n") where line.hasPrefix("model name") {
-            model = line.split(separator: ":").last.map { $0.trimmingCharacters(in: .whitespaces) } ?? model
+            model = line.split(separator: ":").last.map { $0.trimmed } ?? model
             break
         }
     }
     var kernel = "Linux"
     if let text = try? String(contentsOfFile: "/proc/sys/kernel/osrelease", encoding: .utf8) {
-        kernel += " " + text.trimmingCharacters(in: .whitespacesAndNewlines)
+        kernel += " " + text.trimmed
     }
     return "\(sysconf(Int32(_SC_NPROCESSORS_ONLN))) x \(model), \(kernel)"
 }

@@ -29,9 +29,5 @@ struct Progress {
         write("\r\u{1b}[K")
     }
 
-    private func write(_ text: String) {
-        var text = text
-        text.makeContiguousUTF8()
-        _ = text.utf8.withContiguousStorageIfAvailable { Glibc.write(STDERR_FILENO, $0.baseAddress!, $0.count) }
-    }
+    private func write(_ text: String) { writeAll(text.utf8, to: STDERR_FILENO) }
 }

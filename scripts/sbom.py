@@ -60,7 +60,7 @@ def sbom(program, resolved):
     swift = re.search(r"Swift version (\S+)", output("swift", "--version"))[1]
     components = [
         *map(swift_package, json.loads(Path(resolved).read_text())["pins"]),
-        library("swift-runtime", swift, description="The standard library, Dispatch, Foundation and, in bench, ICU."),
+        library("swift-runtime", swift, description="The standard library, Dispatch and FoundationEssentials."),
         *system_libraries(program),
     ]
     vencejo = library(

@@ -8,7 +8,7 @@ from pathlib import Path
 
 # The parts of the toolchain that are linked into the program. Advisories name them by repository, under either owner.
 RUNTIME = ["swift", "swift-corelibs-foundation", "swift-corelibs-libdispatch", "swift-foundation"]
-RUNTIME += ["swift-experimental-string-processing", "swift-foundation-icu"]
+RUNTIME += ["swift-experimental-string-processing"]
 
 Package = dict[str, str]
 

@@ -1,4 +1,4 @@
-import Foundation
+import FoundationEssentials
 
 /// A cluster, its load generators, and the phases that they have gone through.
 final class CapacityRun {

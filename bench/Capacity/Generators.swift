@@ -1,5 +1,5 @@
 import ArgumentParser
-import Foundation
+import FoundationEssentials
 import Glibc
 
 /// A file through which one process passes a value to another.
@@ -11,8 +11,9 @@ private struct Mailbox<Value: Codable> {
         let descriptor = open(path + ".new", O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
         guard descriptor >= 0 else { throw BenchError("cannot create \(path).new: \(lastError())") }
         defer { close(descriptor) }
-        try FileHandle(fileDescriptor: descriptor).write(contentsOf: JSONEncoder().encode(value))
-        guard rename(path + ".new", path) == 0 else { throw BenchError("cannot write \(path): \(lastError())") }
+        guard writeAll(try JSONEncoder().encode(value), to: descriptor), rename(path + ".new", path) == 0 else {
+            throw BenchError("cannot write \(path): \(lastError())")
+        }
     }
 
     func take() throws -> Value? {

@@ -1,5 +1,3 @@
-import Foundation
-
 /// The `[slo]` of the nodes under test.
 struct Objectives {
     /// More than 99.95 % of handshakes must succeed. `[slo]` has no setting for this.
@@ -64,7 +62,7 @@ struct Objectives {
             let limit = self[name]
             guard value > limit else { return nil }
             // Rounding must not hide a near miss.
-            let shown = [format(value), String(format: "%g", value)].first { (Double($0) ?? limit) > limit }
+            let shown = [format(value), format(value, as: "%g")].first { (Double($0) ?? limit) > limit }
             return "\(name) \(shown ?? String(value)) > \(limit)"
         }
         return missed + (excessMemory(in: phase).map { [$0] } ?? []) + phase.shortfalls

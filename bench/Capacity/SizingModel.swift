@@ -1,5 +1,5 @@
 import ArgumentParser
-import Foundation
+import FoundationEssentials
 
 /// The machines that a cluster is to run on.
 struct NodeType {

@@ -1,5 +1,3 @@
-import Foundation
-
 /// Send errors, churn and imbalance under a steady load. A ratio is nil if it was not measured.
 struct Stability {
     let sendErrors: Double?
@@ -29,7 +27,7 @@ struct Stability {
 
     var table: BenchmarkReport.Detail {
         let ratios = [("send errors", sendErrors), ("churn per minute", churn), ("CPU imbalance", imbalance)]
-        let rows = ratios.map { name, ratio in [name, ratio.map { String(format: "%.3g", $0) } ?? "not measured"] }
+        let rows = ratios.map { name, ratio in [name, ratio.map { format($0, as: "%.3g") } ?? "not measured"] }
         return .init(title: "Stability", columns: ["figure", "ratio"], rows: rows)
     }
 }

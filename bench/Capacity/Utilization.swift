@@ -1,4 +1,3 @@
-import Foundation
 import Glibc
 
 /// How much of each resource a phase has used. CPU is in cores.

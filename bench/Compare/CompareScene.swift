@@ -1,4 +1,4 @@
-import Foundation
+import FoundationEssentials
 
 /// The servers of a comparison. Runs single steps of the schedule on them.
 final class CompareScene {

@@ -1,4 +1,4 @@
-import Foundation
+import FoundationEssentials
 import Glibc
 
 /// Other fan-out servers, from Debian's packages. Each runs as a single process with its default settings.

@@ -1,4 +1,4 @@
-import Foundation
+import Dispatch
 import Glibc
 import Synchronization
 
@@ -32,7 +32,7 @@ final class SentinelProbe: Sendable {
     init(sentinels: [UInt16], interval: UInt64) {
         self.sentinels = sentinels
         self.interval = interval
-        Thread.detachNewThread { [self] in
+        startThread { [self] in
             outcome.result = run()
             finished.signal()
         }

@@ -1,4 +1,3 @@
-import Foundation
 import Primitives
 import Synchronization
 
@@ -83,7 +82,7 @@ final class ReadinessProbe: Sendable {
     private let state = Atomic<Bool>(false)
 
     init(_ node: ClusterFile.Node, timeout: Double) {
-        Thread.detachNewThread { [self] in
+        startThread { [self] in
             state.store(Clock.wait(seconds: timeout, every: 20) { AdminPort.isReady(node) }, ordering: .releasing)
         }
     }

@@ -1,4 +1,3 @@
-import Foundation
 import Locks
 
 /// Runs work on a separate thread, so that the load continues.
@@ -6,7 +5,7 @@ final class BackgroundTask<Value: Sendable>: Sendable {
     private let outcome = Lock<Result<Value, BenchError>?>(nil)
 
     init(_ body: @escaping @Sendable () throws -> Value) {
-        Thread.detachNewThread { [self] in
+        startThread { [self] in
             let result: Result<Value, BenchError>
             do {
                 result = .success(try body())

@@ -1,4 +1,4 @@
-import Foundation
+import FoundationEssentials
 
 /// A load balancer that runs its sample from the checkout's `deploy`, in the clients' namespace.
 enum FaultBalancer: String, CaseIterable, Sendable {
@@ -53,15 +53,15 @@ enum FaultBalancer: String, CaseIterable, Sendable {
     func adapt(_ sample: String, to nodes: [ClusterFile.Node]) -> String {
         let unwanted = ["listen 443", "ssl_", "access_log", "user ", "group ", "server n", "server instance"]
         var text = ""
-        for line in sample.components(separatedBy: "\n") {
+        for line in sample.split(separator: "\n") {
             if line.contains("instance1:8000") {
                 for node in nodes {
-                    let named = line.replacingOccurrences(of: " n1", with: " \(node.id)")
+                    let named = line.replacing(" n1", with: " \(node.id)")
                     let address = "\(node.host):\(node.gatewayPort)"
-                    text += named.replacingOccurrences(of: "instance1:8000", with: address) + "\n"
+                    text += named.replacing("instance1:8000", with: address) + "\n"
                 }
-            } else if !unwanted.contains(where: { line.trimmingCharacters(in: .whitespaces).hasPrefix($0) }) {
-                text += line.replacingOccurrences(of: " resolvers default", with: "") + "\n"
+            } else if !unwanted.contains(where: { line.trimmed.hasPrefix($0) }) {
+                text += line.replacing(" resolvers default", with: "") + "\n"
             }
         }
         guard self == .nginx else { return text }

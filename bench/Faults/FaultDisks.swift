@@ -1,5 +1,5 @@
 import CPosixShims
-import Foundation
+import FoundationEssentials
 import Glibc
 
 /// A separate small file system for each node, which can be filled or slowed down.

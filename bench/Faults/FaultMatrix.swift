@@ -1,4 +1,3 @@
-import Foundation
 import Glibc
 import HistoryChecker
 import Primitives
@@ -221,5 +220,5 @@ final class FaultMatrix {
 
 /// Prints the progress to standard error.
 enum FaultProgress {
-    static func say(_ line: String) { try? FileHandle.standardError.write(contentsOf: Data((line + "\n").utf8)) }
+    static func say(_ line: String) { writeAll((line + "\n").utf8, to: STDERR_FILENO) }
 }

@@ -1,4 +1,4 @@
-import Foundation
+import FoundationEssentials
 import Glibc
 
 /// Runs each node in its own network namespace. A bridge connects them, and packets between them can be dropped.

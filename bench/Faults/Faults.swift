@@ -1,5 +1,5 @@
 import ArgumentParser
-import Foundation
+import FoundationEssentials
 
 /// Tests faults of processes, networks and disks under load.
 struct Faults: ParsableCommand {

@@ -1,4 +1,4 @@
-import Foundation
+import FoundationEssentials
 
 /// The parts of `GET /status` that benchmarks need.
 struct NodeStatus: Decodable, Sendable {

@@ -1,4 +1,3 @@
-import Foundation
 import Glibc
 
 /// Runs system programs that cause faults, such as ip, nft and mount.
@@ -23,7 +22,7 @@ enum SystemTool {
         let text = output(ends[0])
         guard ExitStatus.wait(for: child).shellCode == 0 else {
             throw BenchError(
-                "\(arguments.joined(separator: " ")): \(text.trimmingCharacters(in: .whitespacesAndNewlines))"
+                "\(arguments.joined(separator: " ")): \(text.trimmed)"
             )
         }
         return text

@@ -1,5 +1,5 @@
 import ArgumentParser
-import Foundation
+import FoundationEssentials
 
 /// Measures what each security control adds to a connection and to a stored message.
 struct Controls: ParsableCommand {
@@ -17,7 +17,7 @@ struct Controls: ParsableCommand {
         case rateLimits = "rate-limits"
         case audit
 
-        var label: String { self == .tls ? "TLS" : rawValue.replacingOccurrences(of: "-", with: " ") }
+        var label: String { self == .tls ? "TLS" : rawValue.replacing("-", with: " ") }
     }
 
     @Option(help: "Controls separated by commas.")

@@ -1,5 +1,6 @@
 import ArgumentParser
-import Foundation
+import FoundationEssentials
+import Glibc
 
 /// Measures rooms that are used only once, as in an application that creates a room for every order.
 struct Rooms: ParsableCommand {
@@ -133,15 +134,9 @@ struct Rooms: ParsableCommand {
 
     /// Returns the disk space that the files of a directory use, without holes.
     private static func diskUsage(of directory: String) -> UInt64 {
-        let keys: Set<URLResourceKey> = [.totalFileAllocatedSizeKey]
-        let files = FileManager.default.enumerator(
-            at: URL(fileURLWithPath: directory),
-            includingPropertiesForKeys: Array(keys)
-        )
-        var bytes: UInt64 = 0
-        while let file = files?.nextObject() as? URL {
-            bytes += UInt64((try? file.resourceValues(forKeys: keys))?.totalFileAllocatedSize ?? 0)
+        ((try? FileManager.default.subpathsOfDirectory(atPath: directory)) ?? []).reduce(0) { bytes, path in
+            var status = stat()
+            return stat("\(directory)/\(path)", &status) == 0 ? bytes + 512 * UInt64(status.st_blocks) : bytes
         }
-        return bytes
     }
 }

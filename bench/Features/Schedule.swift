@@ -1,5 +1,5 @@
 import ArgumentParser
-import Foundation
+import FoundationEssentials
 
 /// Measures how punctual scheduled messages are while nodes die, and checks that each arrives once.
 struct Schedule: ParsableCommand {
@@ -37,7 +37,7 @@ struct Schedule: ParsableCommand {
             }
             let body = #"{"parallel":true,"commands":[\#(commands.joined(separator: ","))]}"#
             guard let answer = AdminPort.call("/api/batch", body, cluster.file.nodes[1]), answer.status == 200,
-                answer.body.range(of: Data("error".utf8)) == nil
+                !String(decoding: answer.body, as: UTF8.self).contains("error")
             else { throw BenchError("a batch of messages was not scheduled") }
         }
         var figures = Figures()

@@ -1,4 +1,4 @@
-import Foundation
+import FoundationEssentials
 
 /// What all threads of a process have used, as far as the kernel reports it without privileges.
 struct ProcessCosts: Equatable {
@@ -56,7 +56,7 @@ struct ProcessCosts: Equatable {
 
     /// `ss` prints a line for each socket, and leaves out the counters that are zero.
     mutating func add(sockets: String, of pid: Int32) {
-        for line in sockets.components(separatedBy: "\n") where line.contains("pid=\(pid),") {
+        for line in sockets.split(separator: "\n").map(String.init) where line.contains("pid=\(pid),") {
             let data = Self.number("data_segs_out:", in: line) ?? 0
             add(.packets, data)
             add(.acknowledgements, (Self.number("segs_out:", in: line) ?? 0) - data)

@@ -1,4 +1,3 @@
-import Foundation
 import Locks
 
 /// Collects the nodes' events about load, on a separate thread, so that a slow answer does not delay the load.
@@ -19,7 +18,7 @@ final class LoadWatch: Sendable {
     private let seen = Lock(Seen())
 
     init(_ nodes: [ClusterFile.Node]) {
-        Thread.detachNewThread { [self] in
+        startThread { [self] in
             while !seen.withLock({ $0.isOver }) {
                 for node in nodes { note(NodeStatus.ask(node)?.events ?? []) }
                 Clock.sleep(milliseconds: 250)

@@ -1,4 +1,4 @@
-import Foundation
+import FoundationEssentials
 
 /// The workloads of `bench peers`, each with its goals.
 struct PeerRun {
@@ -279,7 +279,8 @@ struct PeerRun {
     private mutating func bareCrowd(seconds: Double) throws {
         // One process holds both ends of each connection.
         let (connections, rate) = (min(scaled(4950), UtilizationMeter.descriptorLimit / 3), 1000 * scale)
-        let crowd = BareCrowd(connections: connections, roomSize: 50, publishes: Int(ceil(rate * seconds)), rate: rate)
+        let publishes = Int((rate * seconds).rounded(.up))
+        let crowd = BareCrowd(connections: connections, roomSize: 50, publishes: publishes, rate: rate)
         let values: [Double] = try (0..<rounds).map { _ in
             rest()
             return LatencySummary(nanoseconds: try crowd.measure(directory: scene.directory)).p95

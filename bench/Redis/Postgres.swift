@@ -1,4 +1,4 @@
-import Foundation
+import FoundationEssentials
 import Glibc
 
 /// A PostgreSQL server with its default settings, and one connection to it.

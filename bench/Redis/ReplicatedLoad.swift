@@ -1,5 +1,3 @@
-import Foundation
-
 /// A command as `redis-benchmark -t` sends it, with a value of 32 bytes.
 enum BenchmarkCommand: String, CaseIterable {
     case get = "GET"
@@ -109,7 +107,7 @@ enum ReplicatedLoad: String, CaseIterable {
     /// Runs redis-benchmark with 50 connections, and returns the commands per second.
     static func redisBenchmark(port: UInt16, _ options: String, _ words: [String]) throws -> Double {
         let command = "timeout 300 redis-benchmark -h \(loopbackHost) -p \(port) -c 50 --csv \(options)"
-        let output = try SystemTool.run(command.components(separatedBy: " ") + words)
+        let output = try SystemTool.run(command.split(separator: " ").map(String.init) + words)
         guard let rate = Self.rate(inCSV: output) else {
             throw BenchError("redis-benchmark reported no rate: \(output)")
         }
@@ -118,7 +116,7 @@ enum ReplicatedLoad: String, CaseIterable {
 
     /// Reads the second field of the last line. It is "inf" if a run took less than a millisecond.
     static func rate(inCSV output: String) -> Double? {
-        let fields = output.split(separator: "\n").last?.components(separatedBy: "\",\"") ?? []
+        let fields = output.split(separator: "\n").last?.split(separator: "\",\"") ?? []
         return fields.dropFirst().first.flatMap { Double($0) }.flatMap { $0.isFinite && $0 > 0 ? $0 : nil }
     }
 }

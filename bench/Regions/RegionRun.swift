@@ -1,4 +1,3 @@
-import Foundation
 import Glibc
 
 /// The phases of `bench regions`, and their results.

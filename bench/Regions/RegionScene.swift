@@ -1,5 +1,3 @@
-import Foundation
-
 /// A primary and its standby in two network namespaces, and a cluster without a standby to compare with.
 struct RegionScene {
     struct Site {
@@ -29,7 +27,7 @@ struct RegionScene {
         let network = try FaultNetwork(nodes: 2)
         try link.install(in: network)
         let (certificate, key) = (workspace.path + "/region.crt", workspace.path + "/region.key")
-        let request = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=bench".components(separatedBy: " ")
+        let request = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=bench".split(separator: " ").map(String.init)
         try SystemTool.run(request + ["-keyout", key, "-out", certificate])
         let ports = (0..<nodes).map { UInt16(7950 + $0) }
 

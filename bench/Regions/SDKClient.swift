@@ -1,4 +1,4 @@
-import Foundation
+import FoundationEssentials
 
 /// centrifuge-python with its default settings, behind a TCP balancer that polls `/health/primary` every second. It
 /// publishes five times a second, and logs when it gets each of its messages back.

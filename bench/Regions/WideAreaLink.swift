@@ -1,4 +1,3 @@
-import Foundation
 import Glibc
 
 /// Delays and drops the IP packets between two network namespaces, until the process exits. It uses a TUN device in
@@ -21,7 +20,7 @@ struct WideAreaLink: Sendable {
             }
             return device
         }
-        for side in 0...1 { Thread.detachNewThread { forward(from: devices[side], to: devices[1 - side]) } }
+        for side in 0...1 { startThread { forward(from: devices[side], to: devices[1 - side]) } }
     }
 
     private static func openDevice(_ name: String) throws -> Int32 {

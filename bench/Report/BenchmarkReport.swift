@@ -1,4 +1,4 @@
-import Foundation
+import FoundationEssentials
 
 /// All results of a benchmark run.
 struct BenchmarkReport: Codable, Equatable, Sendable {
@@ -165,7 +165,7 @@ extension BenchmarkReport.Detail {
 
     func markdown() -> String {
         func line(_ cells: [String]) -> String {
-            "| " + cells.map { $0.replacingOccurrences(of: "|", with: "\\|") }.joined(separator: " | ") + " |\n"
+            "| " + cells.map { $0.replacing("|", with: "\\|") }.joined(separator: " | ") + " |\n"
         }
         return line(columns) + line(columns.map { _ in "---" }) + rows.map(line).joined()
     }
@@ -176,8 +176,8 @@ func format(_ value: Double) -> String {
     let magnitude = abs(value)
     guard magnitude.isFinite else { return "-" }
     if magnitude == 0 { return "0" }
-    if magnitude >= 100 { return String(format: "%.0f", value.rounded()) }
-    if magnitude >= 10 { return String(format: "%.1f", value) }
-    if magnitude >= 1 { return String(format: "%.2f", value) }
-    return String(format: "%.3f", value)
+    if magnitude >= 100 { return format(value.rounded(), as: "%.0f") }
+    if magnitude >= 10 { return format(value, as: "%.1f") }
+    if magnitude >= 1 { return format(value, as: "%.2f") }
+    return format(value, as: "%.3f")
 }

@@ -1,4 +1,4 @@
-import Foundation
+import FoundationEssentials
 
 /// Measures what a node spends on some work, in CPU time, or in instructions under valgrind.
 struct CostMeter {

@@ -1,4 +1,4 @@
-import Foundation
+import FoundationEssentials
 
 /// The load of the machine's processors, including other processes.
 enum Processors {

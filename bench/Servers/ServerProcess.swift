@@ -1,4 +1,4 @@
-import Foundation
+import FoundationEssentials
 import Glibc
 
 /// A server under test. It runs as a child process, logs to a file, and is killed when this process exits.

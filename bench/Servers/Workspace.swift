@@ -1,4 +1,4 @@
-import Foundation
+import FoundationEssentials
 import Glibc
 
 /// A temporary directory for configuration, data and logs. It is removed at the end, unless it is to be kept.

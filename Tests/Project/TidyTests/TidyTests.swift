@@ -34,7 +34,7 @@ import Testing
         let pure = try Manifest.pureTargets()
         let allowed = pure.union(["CLZ4", "CPosixShims", "CZLib", "DequeModule", "Swift"])
         #expect(pure.contains("Broker"))
-        for file in try Repository.swiftFiles(["Sources"]) {
+        for file in try Repository.swiftFiles(["Sources", "bench"]) {
             for (module, line) in file.imports {
                 let isAllowed = pure.contains(file.target) ? allowed.contains(module) : module != "Foundation"
                 #expect(isAllowed, "\(file.path):\(line) imports \(module)")
