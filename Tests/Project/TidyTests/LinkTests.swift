@@ -55,12 +55,14 @@ import Testing
     private static let files = Result<[String], any Error> {
         var paths = ["README.md", "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"]
         paths += ["Package.swift", "cluster.toml"]
-        for folder in [".ci", "scripts", "Sources", "Tests", "bench", "docs"] {
+        for folder in [".ci", "scripts", "Sources", "Tests", "bench", "docs", "examples"] {
             for name in try FileManager.default.subpathsOfDirectory(atPath: "\(Checkout.root)/\(folder)") {
                 let path = "\(folder)/\(name)"
                 // Only a directory contains ".".
                 let isDirectory = access("\(Checkout.root)/\(path)/.", F_OK) == 0
-                if !isDirectory, !path.hasSuffix(".pyc") { paths.append(path) }
+                // Running an example leaves a hidden folder with other projects' files.
+                let isLeftOver = path.hasSuffix(".pyc") || folder == "examples" && path.contains("/.")
+                if !isDirectory, !isLeftOver { paths.append(path) }
             }
         }
         return paths
