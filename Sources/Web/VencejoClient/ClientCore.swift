@@ -420,38 +420,11 @@ final class ClientCore: @unchecked Sendable {
             publication.id.isEmpty ? [] : Array(subscription.room.utf8) + [0] + publication.id,
             now: Instant(nanoseconds: UInt64(NIODeadline.now().uptimeNanoseconds))
         )
-        let message = message(publication, room: subscription.room, epoch: subscription.position?.epoch ?? 0)
+        let message = ReceivedMessage(publication, room: subscription.room, epoch: subscription.position?.epoch ?? 0)
         if publication.offset > 0, let position = subscription.position, publication.offset > position.offset {
             subscription.position = RoomPosition(epoch: position.epoch, offset: publication.offset)
         }
         if isNew { yield(subscription, subscription.isStale(message) ? .dropped(count: 1) : .message(message)) }
-    }
-
-    func message(_ publication: ServerMessage.Publication, room: String, epoch: UInt64) -> ReceivedMessage {
-        ReceivedMessage(
-            room: room,
-            offset: publication.offset,
-            epoch: publication.offset > 0 ? epoch : 0,
-            data: publication.data,
-            id: publication.id,
-            time: publication.time,
-            tags: publication.tags,
-            change: change(by: publication)
-        )
-    }
-
-    /// Reads the publication's own fields, because a publisher can imitate the tags that repeat them.
-    private func change(by publication: ServerMessage.Publication) -> ReceivedMessage.Change? {
-        if let key = publication.key.map({ String(decoding: $0, as: UTF8.self) }) {
-            return publication.isRemoval ? .removeRow(key: key) : .setRow(key: key)
-        }
-        guard let (kind, message) = publication.change else { return nil }
-        return switch String(decoding: kind, as: UTF8.self) {
-        case "edit": .edit(message: message)
-        case "append": .append(message: message)
-        case "remove": .remove(message: message)
-        default: nil
-        }
     }
 
     // MARK: Input

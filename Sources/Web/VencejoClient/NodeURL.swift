@@ -9,7 +9,7 @@ struct NodeURL: Equatable, Sendable {
 
     /// The defaults are port 8000, or 443 with TLS, and the path `/connection/websocket`.
     init(_ text: String) throws(ClientFailure) {
-        guard let url = HTTPURL(text, scheme: "ws", plainPort: 8000) else { throw .invalidURL(text) }
+        guard let url = HTTPURL(gateway: text) else { throw .invalidURL(text) }
         host = url.host
         port = url.port
         usesTLS = url.isSecure
@@ -33,4 +33,9 @@ struct NodeURL: Equatable, Sendable {
         next.usesTLS = url.isSecure
         return next
     }
+}
+
+extension HTTPURL {
+    /// Reads the WebSocket URL of a node.
+    package init?(gateway text: String) { self.init(text, scheme: "ws", plainPort: 8000) }
 }

@@ -73,16 +73,7 @@ public final class VencejoClient: Sendable {
         idempotencyKey: String = "",
         timeToLiveMilliseconds: UInt64 = 0
     ) async throws -> PublishReceipt {
-        var rest = Array(#""publish":{"channel":\#(json: room),"data":"#.utf8)
-        JSONWriter.append(value: data[...], to: &rest)
-        if !idempotencyKey.isEmpty { rest += #","idempotency_key":\#(json: idempotencyKey)"#.utf8 }
-        if timeToLiveMilliseconds > 0 { rest.append(contentsOf: ",\"ttl_ms\":\(timeToLiveMilliseconds)".utf8) }
-        rest.append(contentsOf: "}}".utf8)
-        let reply = try await request(rest, isRepeatable: !idempotencyKey.isEmpty)
-        return PublishReceipt(
-            position: reply.epoch.map { RoomPosition(epoch: $0, offset: reply.offset) },
-            isDuplicate: reply.isDuplicate
-        )
+        try await send(data, to: room, idempotencyKey: idempotencyKey, timeToLive: timeToLiveMilliseconds)
     }
 
     /// Reads a page of a room's history, oldest first unless `reverse` is true. If `limit` is nil, the server chooses
@@ -93,15 +84,7 @@ public final class VencejoClient: Sendable {
         limit: Int? = nil,
         reverse: Bool = false
     ) async throws -> HistoryPage {
-        var rest = #""history":{"channel":\#(json: room),"limit":\#(limit ?? -1)"#
-        if let since { rest += #","since":{"offset":\#(since.offset),"epoch":"\#(EpochText.of(since.epoch))"}"# }
-        if reverse { rest += #","reverse":true"# }
-        let reply = try await request(Array("\(rest)}}".utf8), isRepeatable: true)
-        let epoch = reply.epoch ?? 0
-        return HistoryPage(
-            messages: reply.publications.map { core.message($0, room: room, epoch: epoch) },
-            top: RoomPosition(epoch: epoch, offset: reply.offset)
-        )
+        try await page(of: room, since: since, limit: limit, reverse: reverse)
     }
 
     /// Acknowledges all messages of the room up to `position`.
@@ -138,5 +121,11 @@ public final class VencejoClient: Sendable {
                 }
             }
         }
+    }
+}
+
+extension VencejoClient: RoomCalls {
+    package func call(_ method: String, _ fields: [UInt8], isRepeatable: Bool) async throws -> ServerMessage.Reply {
+        try await request(Array(#""\#(method)":"#.utf8) + fields + Array("}".utf8), isRepeatable: isRepeatable)
     }
 }

@@ -27,20 +27,15 @@ struct HistoryCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        let client = try await address.connect(to: .read, room)
+        let client = try await address.calls(to: .read, room)
         do {
-            var page = try await client.history(room, limit: limit, reverse: true)
+            var page = try await client.page(of: room, limit: limit, reverse: true)
             let top = page.top
             var messages = page.messages
             // Each answer has at most limits.history_page messages.
             while let oldest = page.messages.last, messages.count < limit {
                 let position = RoomPosition(epoch: top.epoch, offset: oldest.offset)
-                page = try await client.history(
-                    room,
-                    since: position,
-                    limit: limit - messages.count,
-                    reverse: true
-                )
+                page = try await client.page(of: room, since: position, limit: limit - messages.count, reverse: true)
                 messages += page.messages
             }
             for message in messages.reversed() {

@@ -28,11 +28,11 @@ struct PublishCommand: AsyncParsableCommand {
     @OptionGroup var address: ClusterAddress
 
     func run() async throws {
-        let client = try await address.connect(to: .publish, room)
+        let client = try await address.calls(to: .publish, room)
         do {
             // Text from a file may begin with a byte order mark.
             let payload = PayloadForm.asJSON(JSONScanner.withoutByteOrderMark(Array(text.utf8)[...]))
-            let receipt = try await client.publish(room, Array(payload), idempotencyKey: key ?? "")
+            let receipt = try await client.send(Array(payload), to: room, idempotencyKey: key ?? "")
             Output.line(json ? Self.json(receipt) : Self.text(receipt, room: room))
         } catch {
             Output.error("vencejo: not acknowledged: \(FailureText.describe(error))")

@@ -15,7 +15,7 @@ struct ClusterAddress: ParsableArguments {
 
     @Option(
         name: .long,
-        help: "Act as the user of this token. Default: a token for just this room, signed with auth.token_secret."
+        help: "Act as the user of this token. Default: use the configuration's auth.token_secret or API key."
     )
     var token: String?
 
@@ -28,8 +28,33 @@ struct ClusterAddress: ParsableArguments {
     /// Returns a client that is connected for one purpose. If no node accepts it, prints what to try and exits with
     /// code 1.
     func connect(to capability: ClientClaims.Capability, _ room: String) async throws -> VencejoClient {
-        // A URL may lead anywhere, so it only gets the credentials of a file that is named with it.
-        let configuration = url.isEmpty || configurationOptions.config != nil ? try configurationOptions.load() : nil
+        try await connect(to: capability, room, with: try configuration())
+    }
+
+    /// The same for a command that does not subscribe, so that an API key will do if no token can be signed.
+    func calls(to capability: ClientClaims.Capability, _ room: String) async throws -> any RoomCalls {
+        let configuration = try configuration()
+        guard token == nil, let configuration, configuration.auth.tokenSecret.isEmpty,
+            let key = configuration.allAPIKeys.first(where: { $0.covers(room) })
+        else { return try await connect(to: capability, room, with: configuration) }
+        do {
+            return try ServerAPIClient(url.isEmpty ? configuration.gatewayURLs : url, key: key.key.text)
+        } catch {
+            throw ValidationError(FailureText.describe(error))
+        }
+    }
+
+    /// A URL may lead anywhere, so it gets no credentials from an unrelated file.
+    private func configuration() throws -> ClusterConfiguration? {
+        if url.isEmpty { return try configurationOptions.load() }
+        return token == nil ? try configurationOptions.load(describing: url) : nil
+    }
+
+    private func connect(
+        to capability: ClientClaims.Capability,
+        _ room: String,
+        with configuration: ClusterConfiguration?
+    ) async throws -> VencejoClient {
         let urls = url.isEmpty ? configuration?.gatewayURLs ?? [] : url
         var settings = ClientSettings()
         settings.token = token
@@ -59,6 +84,12 @@ struct ClusterAddress: ParsableArguments {
             }
             throw ExitCode.failure
         }
+    }
+}
+
+extension ClusterConfiguration.APIKey {
+    fileprivate func covers(_ room: String) -> Bool {
+        prefixes.isEmpty || prefixes.contains { room.utf8.starts(with: $0.utf8) }
     }
 }
 

@@ -1,3 +1,4 @@
+import AdminClient
 import ArgumentParser
 import ClusterConfiguration
 import CommandKit
@@ -62,6 +63,22 @@ struct ConfigurationOptions: ParsableArguments {
 
     /// The same for a command that runs nodes. It never turns to the installation, whose data belong to the unit.
     func loadToRun() throws -> ClusterConfiguration { try read(path, for: .node) }
+
+    /// For a command that can do without a configuration. Returns the one that `--config` names, else the one that
+    /// describes the nodes at these URLs, else nil.
+    func load(describing urls: [String]) throws -> ClusterConfiguration? {
+        guard config == nil else { return try load() }
+        func read(_ path: String, _ environment: [String: String]) -> ClusterConfiguration? {
+            let found = try? ClusterConfiguration.load(path: path, environment: environment, for: .command)
+            return found.flatMap { urls.allSatisfy($0.hasGateway) ? $0 : nil }
+        }
+        if let dev = DevFolder.running.compactMap({ read($0.configuration, [:]) }).first { return dev }
+        let file = defaultsToInstallation ? Installation.configuration : path
+        guard read(file, ProcessEnvironment.all) != nil else { return nil }
+        // The installation's variables also choose the trusted CAs, which would be wrong for other URLs.
+        ConfigurationOptions.adoptVariables(for: nil)
+        return read(file, ProcessEnvironment.all)
+    }
 
     /// The `vencejo dev` that a command is meant for, if any. One that was started in this directory takes precedence
     /// over the directory's file, and any takes precedence over the installation. A file that the user names wins.

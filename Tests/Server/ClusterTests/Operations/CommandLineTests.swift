@@ -124,7 +124,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "publish, subscribe and history sign their own token, but never for a URL without a named configuration",
+            "publish, subscribe and history sign their own token, but not for a URL of another configuration",
             .timeLimit(.minutes(3))
         )
         func ownToken() async throws {
@@ -149,6 +149,31 @@ extension RealProcesses {
                 let url = "ws://127.0.0.1:\(cluster.nodes[0].gateway)"
                 let stranger = try await Executable.run(["history", "inbox#ann", "--url", url])
                 #expect(stranger.exit == .code(1) && stranger.lines.joined().contains("--token"), "\(stranger.lines)")
+            }
+        }
+
+        @Test("without a token secret, publish and history use an API key for the room", .timeLimit(.minutes(3)))
+        func ownKey() async throws {
+            var options = ProcessCluster.Options()
+            options.nodes = 1
+            options.mode = "standalone"
+            options.sections = """
+                [[api_key]]
+                name = "shop"
+                key = "0123456789abcdef0123456789abcdef-shop"
+                prefixes = ["shop:"]
+                [[api_key]]
+                name = "inboxes"
+                key = "0123456789abcdef0123456789abcdef-inboxes"
+                prefixes = ["#"]
+                """
+            try await ProcessCluster.run(options) { cluster in
+                try await cluster.startAndAwaitReady()
+                // No guest may read a personal room.
+                let publish = ["publish", "#ann", "7", "--idempotency-key", "k"]
+                #expect(try await cluster.succeed(publish).contains("offset 1"))
+                #expect(try await cluster.succeed(publish).contains("published before"))
+                #expect(try await cluster.succeed(["history", "#ann"]).contains("1\t7"))
             }
         }
 
