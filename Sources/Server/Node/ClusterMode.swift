@@ -23,7 +23,8 @@ extension NodeService {
         parts.add(.loops) { try? await loops.shutDown() }
         let inboxes = ShardInboxes(loops, setup.logger)
 
-        let (storage, recovery) = try NodeStorage.open(setup) { inboxes.post(.flushed($0)) }
+        var opened = try NodeStorage.open(setup) { inboxes.post(.flushed($0)) }
+        let storage = opened.storage
         parts.add(.log) { await storage.stop() }
         if !setup.supervision.reportsWarnings {
             for warning in warnings(setup, storage) { setup.logger.warning("\(warning)") }
@@ -47,7 +48,7 @@ extension NodeService {
         let members = ClusterMembers(cluster.members, setup, storage, mesh, events) { stopRequest.request() }
         let node = try NodeRuntime(setup, storage, inboxes, mesh, members, events)
         if let carrier = node.regionCarrier { parts.add(.region) { await carrier.stop() } }
-        let shards = try BrokerShards(on: loops, node, cluster, recovery)
+        let shards = try BrokerShards(on: loops, node, cluster, &opened.recovery)
         let partitions = shards.runtimes[0].broker.settings.hub.map
         try await shards.start()
         shards.followReloads(of: node)

@@ -16,7 +16,7 @@ struct BrokerShards: Sendable {
     let runtimes: [ShardRuntime]
 
     /// Creates the brokers from what was recovered from the disk.
-    init(on loops: Shards, _ node: NodeRuntime, _ cluster: KnownCluster, _ recovery: Recovery) throws {
+    init(on loops: Shards, _ node: NodeRuntime, _ cluster: KnownCluster, _ recovery: inout Recovery) throws {
         runtimes = try loops.all.map { shard in
             var settings = try BrokerSettings(
                 node.configuration,
@@ -45,7 +45,7 @@ struct BrokerShards: Sendable {
             if let members = node.storage.members, members.nodes.count > 1 { settings.lastAgreed = node.storage.agreed }
             let broker = try Broker(
                 settings: settings,
-                restored: recovery.replicas.map { ($0.group, $0.replica) },
+                restored: recovery.takeReplicas(where: settings.isPartitionOfShard),
                 now: MonotonicClock.now(),
                 wall: WallClock.now()
             )
