@@ -39,7 +39,7 @@ struct HistoryCommand: AsyncParsableCommand {
                 messages += page.messages
             }
             for message in messages.reversed() {
-                Output.line(json ? SubscribeCommand.json(message) : SubscribeCommand.text(message))
+                Output.line(json ? MessageLine.json(message) : MessageLine.text(message))
             }
             if !json {
                 Output.error("-- \(room): newest offset \(top.offset), epoch \(EpochText.of(top.epoch))")

@@ -2,7 +2,6 @@ import AdminClient
 import ArgumentParser
 import CommandKit
 import Glibc
-import JSON
 import Primitives
 import VencejoClient
 
@@ -55,7 +54,7 @@ struct SubscribeCommand: AsyncParsableCommand {
         for await event in client.subscribe(room, options) {
             switch event {
             case .message(let message):
-                Output.line(json ? Self.json(message) : Self.text(message))
+                Output.line(json ? MessageLine.json(message) : MessageLine.text(message))
                 left -= 1
                 if left == 0 { return await client.close() }
             case .subscribed(let position, let wasRecovering, let recovered):
@@ -92,18 +91,4 @@ struct SubscribeCommand: AsyncParsableCommand {
 
     private func note(_ text: String) { if !json { warn(text) } }
     private func warn(_ text: String) { Output.error("-- \(text)") }
-
-    /// Returns a message as a line of text.
-    static func text(_ message: ReceivedMessage) -> String {
-        let data = String(decoding: message.data, as: UTF8.self)
-        return message.offset == 0 ? data : "\(message.offset)\t\(data)"
-    }
-
-    /// Returns a message as a JSON object.
-    static func json(_ message: ReceivedMessage) -> String {
-        var text = #"{"room":\#(json: message.room)"#
-        if message.offset > 0 { text += #","offset":\#(message.offset),"epoch":"\#(EpochText.of(message.epoch))""# }
-        if !message.id.isEmpty { text += #","id":\#(json: String(decoding: message.id, as: UTF8.self))"# }
-        return text + #","time":\#(message.time),"data":\#(String(decoding: message.data, as: UTF8.self))}"#
-    }
 }

@@ -36,9 +36,27 @@ import Testing
     func messages() {
         let stored = ReceivedMessage(room: "r", offset: 1, epoch: 10, data: [55], id: [105], time: 2, tags: [])
         let live = ReceivedMessage(room: "r", offset: 0, epoch: 0, data: [55], id: [], time: 2, tags: [])
-        let lines: [String] = [stored, live].flatMap { [SubscribeCommand.text($0), SubscribeCommand.json($0)] }
+        let lines: [String] = [stored, live].flatMap { [MessageLine.text($0), MessageLine.json($0)] }
         let full = #"{"room":"r","offset":1,"epoch":"\#(EpochText.of(10))","id":"i","time":2,"data":7}"#
         #expect(lines == ["1\t7", full, "7", #"{"room":"r","time":2,"data":7}"#])
+    }
+
+    @Test("a change is printed as what it is, and a row with its key")
+    func changes() {
+        let cases: [(change: ReceivedMessage.Change, text: String, fields: String)] = [
+            (.edit(message: 1), "edits message 1: 7", #""change":{"kind":"edit","message":1}"#),
+            (.append(message: 1), "appends to message 1: 7", #""change":{"kind":"append","message":1}"#),
+            (.remove(message: 1), "removes message 1", #""change":{"kind":"remove","message":1}"#),
+            (.remove(message: 2), "erased", #""change":{"kind":"remove","message":2}"#),
+            (.setRow(key: "a\"\n"), #"sets row "a\"\n": 7"#, #""key":"a\"\n""#),
+            (.removeRow(key: "k"), #"removes row "k""#, #""key":"k","removed":true"#),
+        ]
+        for (change, text, fields) in cases {
+            var message = ReceivedMessage(room: "r", offset: 2, epoch: 1, data: [55], id: [], time: 3, tags: [])
+            (message.change, message.tags) = (change, Array(#"{"a":"b"}"#.utf8))
+            #expect(MessageLine.text(message) == "2\t" + text)
+            #expect(MessageLine.json(message).hasSuffix(fields + #","tags":{"a":"b"},"time":3,"data":7}"#))
+        }
     }
 
     @Test("commands use TLS for other machines if it is required, and the strongest password that they have")
