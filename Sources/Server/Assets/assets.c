@@ -23,11 +23,17 @@ const unsigned char *vencejo_asset(const char *path) {
     FILE_AT("Console/console.css")
 #embed "Console/console.css"
     END
+    FILE_AT("Console/delivery.js")
+#embed "Console/delivery.js"
+    END
     FILE_AT("Console/dom.js")
 #embed "Console/dom.js"
     END
     FILE_AT("Console/events.js")
 #embed "Console/events.js"
+    END
+    FILE_AT("Console/feed.js")
+#embed "Console/feed.js"
     END
     FILE_AT("Console/format.js")
 #embed "Console/format.js"
@@ -40,6 +46,9 @@ const unsigned char *vencejo_asset(const char *path) {
     END
     FILE_AT("Console/main.js")
 #embed "Console/main.js"
+    END
+    FILE_AT("Console/messages.js")
+#embed "Console/messages.js"
     END
     FILE_AT("Console/metrics.js")
 #embed "Console/metrics.js"
@@ -64,6 +73,9 @@ const unsigned char *vencejo_asset(const char *path) {
     END
     FILE_AT("Console/runbook.js")
 #embed "Console/runbook.js"
+    END
+    FILE_AT("Console/tasks.js")
+#embed "Console/tasks.js"
     END
     FILE_AT("chat.html")
 #embed "chat.html"

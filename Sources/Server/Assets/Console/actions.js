@@ -46,14 +46,15 @@ function anyButton(id, ...question) {
 /** Those who may only read get no buttons. @param {Parameters<typeof anyButton>} parts */
 const button = (...parts) => session.permission !== "read" && anyButton(...parts);
 
-/** @param {string} room @param {() => void} done */
-export function publishButton(room, done) {
+/** @param {string} room @param {boolean} isKeyed */
+export function publishButton(room, isKeyed) {
   return session.rights.includes("publish_messages") && anyButton("publish", "Publish", `to ${room}`, [
     note("Subscribers, consumers and webhooks receive it like a backend's message. It cannot be taken back."),
+    isKeyed && field("Key of the row", "key", { required: true }),
     h("label", {}, "Message, as JSON", h("textarea", { name: "data", rows: 5, required: true, spellcheck: "false" })),
-  ], async ({ data }) => {
-    const { result } = await call("room/publish", { room }, data);
-    done();
+    field("Tags, as JSON (optional)", "tags", { placeholder: '{"team": "red"}', spellcheck: "false" }),
+  ], async ({ data, ...fields }) => {
+    const { result } = await call("room/publish", { room, ...fields }, data);
     return result.offset ? `Published at offset ${result.offset}.` : "Published.";
   });
 }

@@ -4,6 +4,7 @@ import { cluster } from "./cluster.js";
 import { badge, card, h, name, table } from "./dom.js";
 import { age, bytes, count, seconds } from "./format.js";
 import { total } from "./metrics.js";
+import { roomLink } from "./rooms.js";
 
 /** @param {number} share Of the limit at which writes fail. */
 function usage(share) {
@@ -22,11 +23,9 @@ export function keys() {
 export function stalledConsumers() {
   const worst = cluster.members.flatMap(({ status }) => status?.stalledConsumers ?? []).sort((a, b) => b.lag - a.lag);
   const rows = worst.slice(0, 10).map(({ room, cursor, user, lag, since }) => [
-    h("a", { href: `#room?${new URLSearchParams({ name: room })}` }, name(room)),
-    name(user ? `${cursor} of ${user}` : cursor), count(lag), age(since),
+    roomLink(room), name(user ? `${cursor} of ${user}` : cursor), count(lag), age(since),
   ]);
-  return card("Stalled consumers",
-    table(["Room", "Consumer", "#Behind", "#Idle for"], rows, "None exceeds slo.consumer_idle."));
+  return rows.length > 0 && card("Stalled consumers", table(["Room", "Consumer", "#Behind", "#Idle for"], rows, ""));
 }
 
 export function outboxes() {

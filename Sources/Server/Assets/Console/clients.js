@@ -4,27 +4,36 @@ import { disconnectButton } from "./actions.js";
 import { call, onDemand } from "./api.js";
 import { card, choice, field, filters, h, name, note, table } from "./dom.js";
 import { age, bytes, plural, seconds } from "./format.js";
+import { roomLink } from "./rooms.js";
 
 /**
  * @typedef {{id: string, user: string, node: string, address: string, transport: string, connected_at_ms: number,
- *   lag_bytes: number, ping_ms?: number, state: {channels: object}}} Client
+ *   lag_bytes: number, ping_ms?: number, roles?: string[], state: {channels: object}}} Client
  */
 
-const load = onDemand(async (query) => {
+/** @param {import("./api.js").Query} query */
+export async function loadClients(query) {
   /** @type {{connections?: Record<string, Client>, total?: number, unreached?: string[]}} */
   const { connections = {}, total = 0, unreached = [] } = (await call("clients", query)).result;
   return { clients: Object.entries(connections).map(([id, client]) => ({ ...client, id })), total, unreached };
-});
+}
+
+const load = onDemand(loadClients);
+
+/** @param {Client} client */
+export const userLink = ({ user, address }) =>
+  h("a", { href: `#clients?${new URLSearchParams(user ? { user } : { address })}` },
+    user ? name(user) : h("i", {}, "guest"));
 
 /** @param {Client} client */
 function row(client) {
   // Every client starts with the broadcast room and its personal room, which say least about it.
   const rooms = Object.keys(client.state.channels).reverse();
-  const link = `#clients?${new URLSearchParams(client.user ? { user: client.user } : { address: client.address })}`;
   return [
-    h("a", { href: link }, client.user ? name(client.user) : h("i", {}, "guest")), client.node,
-    bytes(client.lag_bytes), seconds((client.ping_ms ?? NaN) / 1000), age(client.connected_at_ms), client.address,
-    client.transport, [name(rooms.slice(0, 2).join(", ")), rooms.length > 2 && ` and ${rooms.length - 2} more`],
+    userLink(client), client.node, bytes(client.lag_bytes), seconds((client.ping_ms ?? NaN) / 1000),
+    age(client.connected_at_ms), client.address, client.transport,
+    [...rooms.slice(0, 2).flatMap((room, index) => [index > 0 && ", ", roomLink(room)]),
+      rooms.length > 2 && ` and ${rooms.length - 2} more`],
     disconnectButton(client),
   ];
 }

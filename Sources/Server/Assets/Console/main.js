@@ -12,6 +12,7 @@ import { permissions } from "./permissions.js";
 import { room } from "./room.js";
 import { rooms } from "./rooms.js";
 import { runbook } from "./runbook.js";
+import { stopUnwanted } from "./tasks.js";
 
 const views = new Map(Object.entries({ overview, partitions, rooms, clients, events, permissions }));
 /** The views, and those without a tab. */
@@ -62,11 +63,12 @@ function draw() {
   const status = session.isRefused ? undefined : cluster.status;
   document.documentElement.dataset.theme = theme();
   const { tone, word } = verdict();
-  document.title = status ? `${word} · ${status.cluster}` : "Vencejo";
+  document.title = status ? `${(view === "room" && query.name) || word} · ${status.cluster}` : "Vencejo";
   if (document.hidden && byId("tabs").hasChildNodes()) return;
 
+  const tab = view === "room" ? "rooms" : view;
   show("tabs", status && [...views.keys()].map((key, index) =>
-    h("a", { href: `#${key}`, "aria-current": key === view && "page", "aria-keyshortcuts": index + 1 },
+    h("a", { href: `#${key}`, "aria-current": key === tab && "page", "aria-keyshortcuts": index + 1 },
       key === "overview" && h(`span.badge.${tone}`, { role: "img", title: word }),
       key[0].toUpperCase() + key.slice(1))));
   show("tools",
@@ -77,6 +79,7 @@ function draw() {
     status && session.secret && h("button", { id: "sign-out", onclick: () => useSecret() }, "Sign out"));
   show("banner", !session.isRefused && banner(view));
   show("view", session.isRefused ? signIn() : status ? pages.get(view)?.(query) : note("Connecting…"));
+  stopUnwanted();
   show("footer", status && [
     h("span", {}, name(status.cluster), ` · ${status.mode} mode`, session.user ? [" · ", name(session.user)] : [],
       " · ", h("a", { href: "#runbook" }, "Runbooks")),

@@ -211,18 +211,17 @@ function webhooks() {
     const state = failingWebhooks().includes(webhook) ? [" ", badge("warning", "failing")] : [];
     return [[name(webhook), ...state], count(delivered), count(failures), count(dead), bytes(backlog)];
   });
-  return card("Webhooks",
-    table(["Webhook", "#Delivered", "#Failures", "#Dead letters", "#Backlog"], rows, "No node reports a webhook."));
+  return rows.length > 0 &&
+    card("Webhooks", table(["Webhook", "#Delivered", "#Failures", "#Dead letters", "#Backlog"], rows, ""));
 }
 
 function backups() {
   const [time, failed, size, duration] =
     ["last_success_timestamp_seconds", "last_run_failed", "size_bytes", "duration_seconds"]
       .map((suffix) => ownScrape()?.sum(`backup_${suffix}`) ?? NaN);
-  return card("Backups", failed > 0 && h("p.problem", {}, "The last backup failed."),
+  return (time > 0 || failed > 0) && card("Backups", failed > 0 && h("p.problem", {}, "The last backup failed."),
     table(["Last success", "#Size", "#Duration"],
-      time > 0 ? [[`${age(time * 1000)} ago`, bytes(size), seconds(duration)]] : [],
-      time === 0 ? "No backup has succeeded yet." : "Unknown."));
+      time > 0 ? [[`${age(time * 1000)} ago`, bytes(size), seconds(duration)]] : [], "No backup has succeeded yet."));
 }
 
 function warnings() {

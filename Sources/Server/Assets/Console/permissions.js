@@ -31,14 +31,15 @@ function onchange(event) {
   redraw();
 }
 
-export function permissions() {
+/** @param {import("./api.js").Query} query */
+export function permissions(query) {
   // The form is empty when the view opens, so an earlier answer would have no question.
   if (!document.getElementById("explorer")) result = {};
   const { room = "", answers, problem } = result;
   return card("Permission explorer",
     note("Shows what a client may do in a room, and which rule decides. It changes nothing."),
     h("form.fields", { id: "explorer", onsubmit, onchange },
-      field("Room", "room", { required: true }),
+      field("Room", "room", { required: true, value: query.room }),
       choice("Client", "client", ["guest", "user", "token", "backend"], kind),
       h("div.fields", {}, kind === "user" &&
         [field("User", "user", { required: true }), field("Roles", "roles", { placeholder: "staff, admin" })]),

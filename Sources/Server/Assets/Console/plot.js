@@ -2,7 +2,7 @@
 
 import { cluster } from "./cluster.js";
 import { h, redraw } from "./dom.js";
-import { bytes, clock, seconds } from "./format.js";
+import { bytes, clock, count } from "./format.js";
 
 /**
  * @typedef {import("./cluster.js").Point} Point
@@ -57,7 +57,8 @@ export function availability(range) {
 export function plot({ title, format, headline, series, objective = NaN, objectiveName = "objective" }, range, marks) {
   const { end, points, span, x } = timeAxis(range);
   const highest = Math.max(0, ...series.map(({ value }) => Math.max(...points.map((point) => value(point) || 0))));
-  const top = highest ? ceiling(highest, format === bytes ? 1024 : 1000) : 1;
+  const round = highest ? ceiling(highest, format === bytes ? 1024 : 1000) : 1;
+  const top = format === count ? Math.ceil(round) : round;
   const y = (value = 0) => (100 - (value / top) * 100).toFixed(1);
   const shown = cursor && points.includes(cursor) ? cursor : points.at(-1);
 
@@ -99,7 +100,7 @@ export function plot({ title, format, headline, series, objective = NaN, objecti
       objective <= top && h("path.marks.critical", { d: `M0 ${y(objective)}H100` }),
       series.map(line),
       cursor && cursor === shown && h("path", { d: `M${x(cursor.time)} 0V100` })),
-    h("div.axis", {}, h("span", {}, `−${seconds(span / 1000)}`), h("span", {}, clock(shown?.time ?? end))),
+    h("div.axis", {}, h("span", {}, clock(end - span)), h("span", {}, clock(shown?.time ?? end))),
     h("div.legend", {}, series.map(({ label, colour, value }) =>
       h(`span.key.${colour}`, {}, `${label} `, h("b", {}, format(shown && value(shown)))))));
 }

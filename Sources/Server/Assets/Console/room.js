@@ -1,18 +1,20 @@
-// One room: its messages and its consumers. Each read is audited, so they are loaded only on request.
+// One room: what kind it is, its messages, and who reads them.
 
-import { publishButton } from "./actions.js";
 import { call, onDemand, session } from "./api.js";
-import { card, field, filters, h, name, note, redraw, table } from "./dom.js";
-import { clock, plural } from "./format.js";
+import { loadClients, userLink } from "./clients.js";
+import { cluster } from "./cluster.js";
+import { delivery, startTrace } from "./delivery.js";
+import { card, field, filters, formValues, h, name, note, redraw, table } from "./dom.js";
+import { bytes, plural } from "./format.js";
+import { messages } from "./messages.js";
 
 /**
- * @typedef {{offset: number, time?: number, data: unknown, b64data?: string, tags?: object,
- *   info?: {user?: string}}} Message
+ * @typedef {{prefix: string, class: string, keyed: boolean, editable: boolean}} Namespace
  * @typedef {{cursor: string, user: string, offset: number, lag: number, attempts: number}} Consumer
  */
 
 const day = 86_400_000;
-/** Part of each query, so that counting it up loads the data again. */
+/** Part of the query for consumers, so that counting it up loads them again. */
 let turn = 0;
 addEventListener("hashchange", () => (turn += 1));
 
@@ -21,33 +23,37 @@ function reload() {
   redraw();
 }
 
-/** Keeps the digits of numbers that JavaScript would round, if the browser can. @type {import("./api.js").Reviver} */
-const keepDigits = (_, value, { source } = {}) =>
-  typeof value === "number" && source && source !== `${value}` ? Reflect.get(JSON, "rawJSON")(source) : value;
-
-const loadMessages = onDemand(async ({ room, before }) => {
-  /** @type {{publications?: Message[]}} */
-  const page = (await call("room/history", { room, ...(before && { before }) }, "", keepDigits)).result;
-  return page.publications ?? [];
-});
-
+/** The last answer stays, so that the page keeps its messages while the node does not answer. */
+let known = { room: "", namespace: /** @type {Namespace | undefined} */ (undefined) };
+const loadNamespace = onDemand(async (query) => /** @type {Namespace} */ (await call("namespace", query)));
+const loadSubscribers = onDemand(loadClients);
+/** Each read is audited, so they are loaded only on request. */
 const loadConsumers = onDemand(async ({ room, cursor, user }) =>
   /** @type {{consumers: Consumer[], total: number}} */ (await call("room/consumers", { room, cursor, user }, "")));
 
-/** @param {string} room @param {string} before */
-function messages(room, before) {
-  const { value, message } = loadMessages({ room, before, turn: `${turn}` }, day);
-  if (!value) return note(message);
-  const oldest = value.at(-1)?.offset ?? 0;
-  /** @param {string} label @param {import("./api.js").Query} query */
-  const link = (label, query) => h("a", { href: `#room?${new URLSearchParams({ name: room, ...query })}` }, label);
-  return [
-    value.length ? h("ol.messages", {}, value.map(({ offset, time, data, b64data, tags, info }) => h("li", {},
-      note(`Offset ${offset}`, time ? ` · ${clock(time)}` : "", info?.user ? [" · from ", name(info.user)] : [],
-        tags ? [" · ", name(JSON.stringify(tags))] : [], b64data && " · binary, in base64"),
-      h("pre", {}, name(b64data ?? JSON.stringify(data ?? null)))))) : note("No messages are stored."),
-    h("div.fields", {}, before && link("Newest", {}), oldest > 1 && link("Older", { before: `${oldest}` })),
-  ];
+/** @param {Namespace} namespace @param {number} [subscribers] */
+function facts({ prefix, class: deliveryClass, keyed, editable }, subscribers) {
+  /** @param {string} term @param {import("./dom.js").Content} value */
+  const fact = (term, value) => h("div", {}, h("dt", {}, term), h("dd", {}, value));
+  return h("dl.facts", {},
+    fact("Namespace", prefix ? h("code", {}, name(prefix)) : "default"),
+    fact("Class", [deliveryClass.replace("_", " "), keyed && ", keyed", editable && ", editable"]),
+    fact("Subscribers", subscribers?.toLocaleString("en") ?? "–"));
+}
+
+/** @param {string} room @param {ReturnType<typeof loadSubscribers>} answer */
+function subscribers(room, { value, message }) {
+  const rows = value?.clients.map((client) => [
+    userLink(client), client.node, bytes(client.lag_bytes),
+    client.user && h("button", {
+      id: `trace-${client.id}`, "aria-label": `Trace ${client.user}`, onclick: () => startTrace(room, client.user),
+    }, "Trace"),
+  ]);
+  const empty = cluster.status?.mode === "redis" ? "Nobody is subscribed." : "No web client is subscribed.";
+  return card("Subscribers", h("a.more", { href: `#clients?${new URLSearchParams({ room })}` }, "All subscribers"),
+    rows ? table(["User", "Node", "#Queued", "#"], rows, empty) : note(message),
+    value && value.total > value.clients.length && note(`${value.clients.length} of ${plural(value.total, "client")}`),
+    Boolean(value?.unreached.length) && note(`Clients of ${value?.unreached.join(", ")} are missing: no answer.`));
 }
 
 /** @param {string} room @param {string} cursor @param {string} user */
@@ -56,26 +62,39 @@ function consumers(room, cursor, user) {
   const rows = value?.consumers.map(({ cursor, user, offset, lag, attempts }) =>
     [name(cursor), user ? name(user) : "–", `${offset}`, lag.toLocaleString("en"), `${attempts}`]);
   const rest = value ? value.total - value.consumers.length : 0;
-  return [
-    filters(h("input", { type: "hidden", name: "name", value: room }), field("Cursor", "cursor", { value: cursor }),
-      field("User", "user", { value: user })),
-    !rows ? note(message) : table(["Cursor", "User", "#Acknowledged", "#Lag", "#Failed attempts"], rows,
-      cursor || user ? "The room has no such cursor." : "The room has no named cursors."),
-    rest > 0 && note(`And ${plural(rest, "more consumer")} with the same lag or less.`),
-  ];
+  const isFiltered = Boolean(cursor || user);
+  if (!isFiltered && (rows?.length === 0 || message === "Loading…")) return false;
+  return card("Consumers", h("button.more", { id: "reload", onclick: reload }, "Reload"),
+    (isFiltered || rest > 0) && filters(h("input", { type: "hidden", name: "name", value: room }),
+      field("Cursor", "cursor", { value: cursor }), field("User", "user", { value: user })),
+    !rows ? note(message)
+      : table(["Cursor", "User", "#Acknowledged", "#Lag", "#Failures"], rows, "The room has no such cursor."),
+    rest > 0 && note(`And ${plural(rest, "more consumer")} with the same lag or less.`));
+}
+
+/** @param {Event} event */
+function open(event) {
+  location.hash = `room?${new URLSearchParams(formValues(event))}`;
 }
 
 /** @param {import("./api.js").Query} query */
 export function room({ name: room = "", before = "", cursor = "", user = "" }) {
-  const mayRead = session.rights.includes("read_messages");
+  if (!room) {
+    return card("Open a room",
+      h("form.fields", { onsubmit: open }, field("Name", "name", { required: true }), h("button.primary", {}, "Open")));
+  }
+  const title = h("h1", {}, name(room));
+  const { value, message } = loadNamespace({ room }, 10_000);
+  if (value || known.room !== room) known = { room, namespace: value };
+  const { namespace } = known;
+  if (!namespace) return [h("div.spread", {}, title), note(message)];
+  const clients = loadSubscribers({ room, sort: "lag", limit: "8" }, 1500);
+  const hasCursors = namespace.class !== "best_effort" && cluster.status?.mode !== "redis";
   return [
-    card("Room", filters(field("Name", "name", { value: room, required: true })),
-      room && h("div.fields", {}, mayRead && h("button", { id: "reload", onclick: reload }, "Reload"),
-        publishButton(room, reload), h("a", { href: `#clients?room=${encodeURIComponent(room)}` }, "Its clients")),
-      ["read_messages", "publish_messages"].map((right, index) => !session.rights.includes(right) &&
-        note(index ? "To publish" : "To see messages and consumers", ", you need a grant in ",
-          h("code", {}, `admin.${right}`), "."))),
-    room && mayRead && card("Consumers", consumers(room, cursor, user)),
-    room && mayRead && card("Messages", messages(room, before)),
+    h("div.spread", {}, title, facts(namespace, clients.value?.total)),
+    h("div.grid.room", {},
+      messages(room, namespace, before),
+      h("div.stack", {}, subscribers(room, clients), delivery(room),
+        hasCursors && session.rights.includes("read_messages") && consumers(room, cursor, user))),
   ];
 }

@@ -30,6 +30,9 @@ const load = onDemand(async (query) => {
   };
 });
 
+/** @param {string} room */
+export const roomLink = (room) => h("a", { href: `#room?name=${encodeURIComponent(room)}` }, name(room));
+
 /** In Redis mode, the messages are in Redis. */
 const hasSizes = () => cluster.status?.mode !== "redis";
 
@@ -42,9 +45,8 @@ function list(query, isBrief) {
   const width = !hasSizes() ? 3 : isBrief ? 4 : 7;
   const columns = ["Room", "#Subscribers", "#Publishes/s", "#Size", "#Messages", "#Partition", "Owner"];
   const rows = value.rooms.map((room) => [
-    h("a", { href: `#room?name=${encodeURIComponent(room.name)}` }, name(room.name)), count(room.subscribers),
-    count(room.rate), bytes(room.bytes), count(room.messages), `p${room.partition}`,
-    h(`span.key.${cluster.colour(room.node)}`, {}, room.node),
+    roomLink(room.name), count(room.subscribers), count(room.rate), bytes(room.bytes), count(room.messages),
+    `p${room.partition}`, h(`span.key.${cluster.colour(room.node)}`, {}, room.node),
   ].slice(0, width));
   return [
     table(columns.slice(0, width), rows, value.problems.length ? "" : "No rooms found."),
