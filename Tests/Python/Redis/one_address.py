@@ -9,6 +9,7 @@ import socket
 import time
 from queue import Queue
 from threading import Thread
+from urllib.request import urlopen
 
 import redis
 from redis.backoff import ConstantBackoff, NoBackoff
@@ -67,17 +68,21 @@ class Site(Starter):
         pem = "".join((self.folder / f"made/n1/server.{kind}").read_text() for kind in ["crt", "key"])
         (self.folder / "site.pem").write_text(pem)
         text = haproxy_sample(self.host, 3).replace("/etc/ssl/vencejo", str(self.folder))
-        text = text.replace(":443", f"{self.balancer}:8443").replace("\nglobal\n", "\nglobal\nstats socket unix@stats\n")
+        text = text.replace(":443", f"{self.balancer}:8443")
+        text = text.replace("\nglobal\n", "\nglobal\nstats socket unix@stats\n")
         (self.folder / "haproxy.cfg").write_text(text)
         variables = {"NODE_CA": self.authority, "REDIS_BIND": f"{self.balancer}:6379"}
-        self.spawn(HAPROXY, "-db", "-f", "haproxy.cfg", env=variables)
+        self.spawn(HAPROXY, "-db", "-f", "haproxy.cfg", log="haproxy.log", env=variables)
         until((self.folder / "stats").exists, self.log)
 
-    def servers(self, column):
-        """A column of HAProxy's statistics, for each node's Redis port."""
+    def log(self):
+        return super().log() + (self.folder / "haproxy.log").read_text()
+
+    def servers(self, column, backend="redis"):
+        """A column of HAProxy's statistics, for each node."""
         with socket.socket(socket.AF_UNIX) as stats:
             stats.connect(str(self.folder / "stats"))
-            stats.sendall(b"show stat redis 4 -1\n")
+            stats.sendall(f"show stat {backend} 4 -1\n".encode())
             names, *rows = [line.split(",") for line in stats.makefile().read().strip().splitlines()]
         return {row[1]: row[names.index(column)] for row in rows}
 
@@ -87,7 +92,8 @@ class Site(Starter):
 
         def has_settled():
             # A server counts as up until its first check.
-            return self.servers("status") == wanted and not any("INI" in s for s in self.servers("check_status").values())
+            is_checked = not any("INI" in status for status in self.servers("check_status").values())
+            return is_checked and self.servers("status") == wanted
 
         until(has_settled, lambda: f"{wanted} instead of {self.servers('status')}\n{self.log()[-4000:]}")
 
@@ -113,7 +119,7 @@ class Site(Starter):
         return client
 
     def subscriber(self, retry=PATIENT):
-        """A queue of the messages in the channel `news`. The subscriber only listens, so it needs to be told of faults."""
+        """A queue of the messages in the channel `news`. The subscriber sends no pings."""
         subscription, messages = self.client(retry).pubsub(), Queue()
         subscription.subscribe("news")
         assert subscription.get_message(timeout=60)["type"] == "subscribe"
@@ -181,6 +187,9 @@ def drain(site):
     site.await_states()
     old = site.on_node("n1", lambda: site.connected_client(NEVER))
     identity = old.client_id()
+    # A node waits for the balancer only if it is in use, and has been checked for a while.
+    old.set("key", "value")
+    time.sleep(3)
     site.nodes["n1"].terminate()
     site.await_states(n1="NOLB")
     before = site.servers("stot")["n1"]
@@ -189,6 +198,16 @@ def drain(site):
     assert site.servers("stot")["n1"] == before
     assert old.client_id() == identity
     assert site.nodes["n1"].wait(60) == 0
+
+
+def full_nodes(site):
+    """Nodes that refuse further Redis clients keep those that they have."""
+    site.start(resp_max_clients=3)
+    site.await_states()
+    clients = [site.connected_client() for _ in range(9)]
+    identities = [client.client_id() for client in clients]
+    until(lambda: set(site.servers("status", "redis_password").values()) == {"DOWN"}, "the nodes to refuse checks")
+    assert [client.client_id() for client in clients] == identities
 
 
 def idleness(site):
@@ -201,14 +220,16 @@ def idleness(site):
     client.publish("news", "still there")
     client.rpush("jobs", "late")
     assert (messages.get(timeout=60), job.get(timeout=60)) == ("still there", "late")
-    assert "refused" not in site.log(), site.log()
+    metrics = urlopen(f"http://{site.host}:9000/metrics").read().decode()
+    counts = re.findall(r"(?m)^resp_(?:clients_refused|commands_failed)_total\S* (\d+)", metrics)
+    assert set(counts) == {"0"}, counts
 
 
 def no_password(site):
     """Nodes on loopback may run without a password. The balancer does not pass that on."""
     site.start(resp_password="")
-    until(lambda: set(site.servers("check_status").values()) == {"L7RSP"}, site.log)
-    site.await_states(n1="DOWN", n2="DOWN", n3="DOWN")
+    site.await_states()
+    until(lambda: set(site.servers("check_status", "redis_password").values()) == {"L7RSP"}, site.log)
     refuses(site.client(NEVER).ping, redis.ConnectionError)
 
 
@@ -230,7 +251,7 @@ def sentinels(site):
     tls = {"ssl": True, "ssl_ca_certs": site.authority, "socket_timeout": 5}
     options = tls | {"password": site.password}
     finder = redis.Sentinel(addresses, sentinel_kwargs=options | {"retry": NEVER}, **options)
-    client = finder.master_for("mymaster", retry=PATIENT)
+    client = finder.master_for("mymaster", retry=PATIENT, decode_responses=True)
     site.await_states()
     refuses(redis.Redis(*addresses[0], retry=NEVER, **tls).sentinel_masters, redis.AuthenticationError)
     for name in NODES:
@@ -251,4 +272,5 @@ def refuses(command, error):
     raise AssertionError(f"expected {error.__name__}")
 
 
-main({test.__name__: (test, Site) for test in [kills, freeze, drain, idleness, no_password, no_quorum, sentinels]})
+TESTS = [kills, freeze, drain, full_nodes, idleness, no_password, no_quorum, sentinels]
+main({test.__name__: (test, Site) for test in TESTS})

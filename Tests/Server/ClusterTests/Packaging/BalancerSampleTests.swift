@@ -49,7 +49,7 @@ extension RealProcesses {
             "the Redis addresses of `vencejo init` and the HAProxy sample are safe, and outlast other faults",
             .thorough,
             .enabled(if: haproxyProgram != nil && Python.hasRedis, "needs HAProxy and redis-py"),
-            arguments: ["drain", "freeze", "idleness", "no_password", "no_quorum", "sentinels"]
+            arguments: ["drain", "freeze", "full_nodes", "idleness", "no_password", "no_quorum", "sentinels"]
         )
         func drillRedisAddress(_ name: String) async throws {
             let arguments = [try Executable.vencejo(), name]
