@@ -14,6 +14,9 @@ final class EntryApplier {
     private let ownerships: Ownerships
     private let memberships: MembershipChanges
     private let digests: DigestMaker
+    /// Lent to the partition of rooms that is applying entries. With one of its own, each would keep space for its
+    /// largest batch, which after a restart is a megabyte.
+    private var roomEffects: [PartitionState.Effect] = []
 
     init(
         _ context: ShardContext,
@@ -32,7 +35,12 @@ final class EntryApplier {
     /// Applies committed entries, up to one that is slow. Raft hands out no more until all of them are applied.
     func apply(_ entries: [Entry], to replica: Replica) {
         assert(!replica.isFaulty, "a damaged replica applies nothing")
-        let keys = replica.keyOwner
+        let (rooms, keys) = (replica.roomOwner, replica.keyOwner)
+        if let rooms { swap(&rooms.effects, &roomEffects) }
+        defer {
+            if let rooms { swap(&rooms.effects, &roomEffects) }
+            if !roomEffects.isEmpty { roomEffects.removeAll(keepingCapacity: true) }
+        }
         var count = 0
         for entry in entries {
             assert(entry.index == entries[0].index + LogIndex(count), "entries are applied without gaps")
@@ -65,7 +73,6 @@ final class EntryApplier {
         }
         if owner.isServing, !isAnswered { owner.sendResults() }
         replica.keyOwner?.neededForwarder()?.advance()
-        if let rooms = replica.roomOwner, !rooms.effects.isEmpty { rooms.effects.removeAll(keepingCapacity: true) }
         replica.keyOwner?.effects.removeAll(keepingCapacity: true)
         owner.advanceHandover()
         if replica.keyOwner != nil, !owner.isServing { context.relays[keys: owner.partition]?.replicaReads?.serve() }

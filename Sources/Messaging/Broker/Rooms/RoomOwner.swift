@@ -54,7 +54,7 @@ final class RoomOwner: Owner {
     private var earlyQueries: [(query: ChannelQuery, token: UInt64, node: NodeID)] = []
     /// True if `effects` are those of a former owner's entries, whose messages that owner may have sent already.
     private var hasInheritedEffects = false
-    /// The effects of the last applied entries.
+    /// The effects of the entries that are being applied. `EntryApplier` lends the buffer.
     var effects: [PartitionState.Effect] = []
 
     init(_ replica: Replica, _ state: PartitionState, _ context: ShardContext) {
