@@ -3,7 +3,7 @@ import Testing
 
 extension RealProcesses {
     @Suite(
-        .enabled(if: Python.has("centrifuge, fastapi, httpx, jwt, redis, uvicorn"), "needs Tests/requirements.txt"),
+        .enabled(if: Python.has("aiohttp, centrifuge, fastapi, jwt, redis, uvicorn"), "needs Python clients"),
         .enabled(if: haproxyProgram != nil && installed("redis-server") != nil, "needs HAProxy and redis-server")
     )
     struct FastAPIExampleTests {
