@@ -18,7 +18,7 @@ services:
     extends: {file: common.yaml, service: node}
     environment: {<<: *cluster, VENCEJO_NODE: n1}
     volumes: ["n1:/var/lib/vencejo"]
-    ports: ["127.0.0.1:6379:6379", "127.0.0.1:9000:9000"]
+    ports: ["127.0.0.1:9000:9000"]
   instance2:
     extends: {file: common.yaml, service: node}
     environment: {<<: *cluster, VENCEJO_NODE: n2}
@@ -32,6 +32,8 @@ services:
 
   balancer:
     extends: {file: common.yaml, service: balancer}
+    environment: {REDIS_BIND: ":6379"}
+    ports: ["127.0.0.1:6379:6379"]
     depends_on: [instance1, instance2, instance3]
 
   prometheus:

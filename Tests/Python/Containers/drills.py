@@ -80,12 +80,14 @@ async def cluster(engine):
 
     await until(is_scraped, "Prometheus scrapes all nodes")
     assert json.loads(await get("127.0.0.1:9090/api/v1/rules"))["data"]["groups"]
-    assert (await run("redis-cli", "-p", 6380, "-a", stack.secrets["RESP_PASSWORD"], "ping")).stdout == "PONG"
+    redis_cli = ["redis-cli", "-a", stack.secrets["RESP_PASSWORD"]]
+    assert (await run(*redis_cli, "-p", 6380, "set", "kept", "yes")).stdout == "OK"
     await stack.nodes[0].execute("vencejo", "status")
     await stack.up("--force-recreate", "instance1")
     await traffic.verify()
     await stack.compose("kill", "instance2")
     await traffic.verify()
+    assert (await run(*redis_cli, "get", "kept")).stdout == "yes", "through the balancer"
     await stack.compose("down")
     await stack.up()
     await traffic.verify()

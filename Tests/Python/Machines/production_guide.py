@@ -47,7 +47,7 @@ for number in (1, 2, 3):
 shell(private_system(SCRATCH) + "echo 10.0.0.4 realtime.example.org >>/etc/hosts")
 
 blocks = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/getting-started/production.md").read_text(), re.DOTALL)
-Path("guide.sh").write_text("".join(blocks) + "{ declare -p NODES DOMAIN id token; declare -f on; } >session.sh")
+Path("guide.sh").write_text("".join(blocks) + "{ declare -p NODES DOMAIN REDIS_URL id token; declare -f on; } >session.sh")
 started = time.monotonic()
 output = shell("timeout 600 bash -e guide.sh")
 print(output, f"the guide took {time.monotonic() - started:.0f} s", sep="\n")
@@ -78,6 +78,7 @@ shell("on 2 'install -g vencejo -m 640 n2/* /etc/vencejo/; kill $(cat /run/vence
 until("on 2 '! kill -0 $(cat /run/vencejo@n2.service.pid)'")
 for _ in range(3):
     assert "hello" in shell(f"{HISTORY} news --token $token")
+    assert "hello" in shell("redis-cli -u $REDIS_URL --cacert fullchain.pem get greeting")
 assert "READY=1" in shell("on 2 systemctl start vencejo@n2")
 until("on 2 vencejo status")
 shell("on 1 'systemctl start vencejo-backup && vencejo backup check /var/backups/vencejo --require-encryption'")

@@ -246,7 +246,8 @@ def no_quorum(site):
 def sentinels(site):
     """Without a balancer, a client finds the keys through the Sentinels that `init` prints."""
     site.start()
-    addresses = [(site.host, port(int(usual), name)) for name, usual in re.findall(r"(n\d)\.invalid:(\d+)", site.advice)]
+    printed = re.findall(r"(n\d)\.invalid:(\d+)", site.advice)
+    addresses = [(site.host, port(int(usual), name)) for name, usual in printed]
     assert len(addresses) == 3, site.advice
     tls = {"ssl": True, "ssl_ca_certs": site.authority, "socket_timeout": 5}
     options = tls | {"password": site.password}
