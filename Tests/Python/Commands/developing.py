@@ -18,7 +18,7 @@ from websockets.sync.client import connect
 
 from harness.checkout import ROOT
 from harness.manual import Page, blocks
-from harness.nodes import PROGRAM, main
+from harness.nodes import PROGRAM, SkippedError, main
 from harness.processes import listens
 from harness.waiting import until
 
@@ -130,7 +130,8 @@ def the_manuals_examples_work_as_they_are(laptop):
 def pages_of_other_sites_are_refused(laptop):
     _, node = laptop.dev("--free-ports")
     for origin in "http://localhost:5173", "https://app.localhost", "http://127.0.0.1:3000":
-        connect(node["websocket"], origin=origin).close()
+        with connect(node["websocket"], origin=origin) as page:
+            assert page.ping().wait(30)
     for origin in "https://example.org", "null", "http://localhost.example.org", "http://localhost.example.org:80":
         assert request(node["http"] + "/connection/websocket", Origin=origin, Upgrade="websocket")[0] == 403
         assert publish(node, "news", Origin=origin, X_API_Key=node["api_key"])[0] == 403
@@ -236,7 +237,7 @@ def bad_input_names_the_next_step(laptop):
         laptop.fails("dev", "--port", str(taken.getsockname()[1]), status=1, saying="--free-ports")
     laptop.fails("dev", "--listen", "example.org", status=64, saying="such as 0.0.0.0")
     laptop.fails("dev", "--free-ports", "--config", "none.toml", status=78, saying="leave out --config")
-    laptop.fails("dev", "--free-ports", "--config", "typo.toml", status=78, saying="presense")
+    laptop.fails("dev", "--free-ports", "--config", "typo.toml", status=78, saying="typo.toml:4: namespace[0].presense")
     laptop.fails("dev", "--free-ports", "--data", "typo.toml", status=1, saying="name another directory")
     laptop.fails("serve", "--config", "zero.toml", status=78, saying="vencejo dev --free-ports")
     assert not laptop.leftovers()
@@ -249,18 +250,16 @@ def a_redis_on_the_usual_port_moves_its_own(laptop):
 
 
 def cluster_without_a_file_runs_the_starter_and_says_little(laptop):
-    for index in range(3):
-        laptop.environment[f"VENCEJO_NODE_{index}_HOST"] = laptop.host
-    laptop.environment.update(
-        VENCEJO_ADMIN_HOST=laptop.host, VENCEJO_CLUSTER_PARTITIONS="2", VENCEJO_URL="the application's"
-    )
-    cluster = laptop.spawn(PROGRAM, "cluster")
+    if laptop.run("unshare", "--net", "true", check=False):
+        raise SkippedError("needs a network namespace for the starter's ports")
+    laptop.environment.update(VENCEJO_CLUSTER_PARTITIONS="2", VENCEJO_URL="the application's")
+    cluster = laptop.spawn("unshare", "--net", "sh", "-c", "ip link set lo up && exec vencejo cluster")
     until(lambda: "vencejo subscribe" in laptop.log() or cluster.poll() is not None, laptop.log)
     start, _, welcome = laptop.log().partition("ready after")
     assert (laptop.folder / "cluster.toml").read_text() == (ROOT / "cluster.toml").read_text()
-    assert start.count("warning") == 1 and "ignoring VENCEJO_URL" in start and "node is up" not in start, start
-    assert f"redis://{laptop.host}:6381" in welcome and f"http://{laptop.host}:9000/" in welcome, welcome
-    laptop.run("vencejo", "publish", "news", "hello")
+    assert start.count("ignoring VENCEJO_URL") == 1 and "node is up" not in start and "on host" not in start, start
+    assert "redis://127.0.0.1:6381" in welcome and "http://127.0.0.1:9000/" in welcome, welcome
+    laptop.run("nsenter", "--net", "--target", str(cluster.pid), "vencejo", "publish", "news", "hello")
     cluster.terminate()
     assert cluster.wait(60) == 0
 

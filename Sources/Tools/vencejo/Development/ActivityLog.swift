@@ -10,6 +10,8 @@ struct ActivityLog: Sendable {
     private static let innerSteps: Set<TraceStep> = [.confirmed, .fanout, .sent]
 
     let admin: AdminClient
+    /// Its messages would repeat each connection and subscription.
+    let lifecycleRoom: String
     let descriptor: Int32
 
     /// Prints what has happened since the last call. The first one starts the trace.
@@ -18,10 +20,14 @@ struct ActivityLog: Sendable {
             let page = try? AdminJSON.decode(TracePage.self, from: body)
         else { return }
         let style = Style(for: descriptor)
-        for record in page.records where record.isProblem || !ActivityLog.innerSteps.contains(record.step) {
+        for record in page.records where record.isProblem || isOfInterest(record) {
             Output.write(record.line(style) + "\n", to: descriptor)
         }
         if page.skipped > 0 { Output.write("\(page.skipped) more steps are not shown\n", to: descriptor) }
+    }
+
+    private func isOfInterest(_ record: TraceRecord) -> Bool {
+        record.step == .committed ? record.room != lifecycleRoom : !ActivityLog.innerSteps.contains(record.step)
     }
 
     /// Polls until the task is cancelled.

@@ -116,9 +116,10 @@ struct DevCommand: AsyncParsableCommand {
         try DirectoryTree.make(plan.dataDirectory)
         var supervision = Supervision()
         supervision.optionalAPIKey = DevSecrets.wellKnown.apiKey
-        supervision.checksHost = listen == nil
+        supervision.checksHost = plan.address == DevPlan().address
         let node = DevNode(composed.configuration, supervision) { try compose(plan).configuration }
-        let activity = verbose ? ActivityLog(admin: node.admin, descriptor: json ? STDERR_FILENO : STDOUT_FILENO) : nil
+        let (output, lifecycleRoom) = (json ? STDERR_FILENO : STDOUT_FILENO, composed.configuration.lifecycle.room)
+        let activity = verbose ? ActivityLog(admin: node.admin, lifecycleRoom: lifecycleRoom, descriptor: output) : nil
         let logging = Task {
             guard try await node.becomesReady() else { return }
             await activity?.poll()
@@ -150,7 +151,6 @@ struct DevCommand: AsyncParsableCommand {
     private func plan(in folder: DevFolder) throws -> DevPlan {
         var plan = DevPlan()
         plan.address = listen ?? plan.address
-        plan.keepsData = data != nil
         // The folder may be one with other files, such as the project's.
         plan.dataDirectory = data.map { WorkingDirectory.absolute("\($0)/dev") } ?? folder.data
         plan.environment = ProcessEnvironment.all
@@ -183,9 +183,8 @@ struct DevCommand: AsyncParsableCommand {
     }
 
     private func welcome(_ configuration: ClusterConfiguration, _ folder: DevFolder, after time: Interval) throws {
-        // The node's other warnings are about what this command has chosen.
+        // This command has chosen that setting, and has its own words for it.
         var application = configuration
-        application.log.sync = .always
         application.auth.allowAnonymousOnPublic = false
         for warning in application.settingWarnings { Output.error("vencejo: warning: \(warning)") }
         if isPublic, configuration.namespaces.contains(where: { $0.anonymousSubscribe || $0.anonymousPublish }) {

@@ -28,7 +28,6 @@ struct DevPlan: Sendable {
     var address = "127.0.0.1"
     var ports = Ports()
     var dataDirectory = ""
-    var keepsData = false
     var secrets = DevSecrets.wellKnown
     var environment: [String: String] = [:]
 
@@ -70,7 +69,6 @@ struct DevPlan: Sendable {
         if tree["limits", "max_size"] != nil, tree["log", "wal_file_size"] == nil {
             tree["log", "wal_file_size"] = .integer(ClusterConfiguration().log.walFileSize)
         }
-        if !keepsData { tree["log", "sync"] = .string("never") }
         if tree["namespace"] == nil { tree.fill(from: try SettingsTree(DevDefaults.application)) }
         tree.fill(from: try SettingsTree(DevDefaults.node))
         tree.fill(from: try SettingsTree(ownSettings))

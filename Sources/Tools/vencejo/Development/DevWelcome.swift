@@ -1,10 +1,8 @@
 import AdminClient
 import ClusterConfiguration
-import EventLoops
 import Glibc
 import JSON
 import Primitives
-import Tokens
 
 /// What `vencejo dev` prints once its node is ready: everything that an application needs to connect.
 struct DevWelcome {
@@ -15,15 +13,7 @@ struct DevWelcome {
     init(_ configuration: ClusterConfiguration) throws {
         self.configuration = configuration
         node = configuration.nodes[0]
-        token = try DevWelcome.token(configuration.auth)
-    }
-
-    /// A token of the user `dev` that may use every room, and never expires.
-    private static func token(_ auth: ClusterConfiguration.Auth) throws -> String {
-        var claims = [#""sub":"dev""#, #""caps":[{"channels":["*"],"match":"wildcard","allow":["sub","pub","prs"]}]"#]
-        if !auth.tokenAudience.isEmpty { claims.append("\"aud\":\(json: auth.tokenAudience)") }
-        if !auth.tokenIssuer.isEmpty { claims.append("\"iss\":\(json: auth.tokenIssuer)") }
-        return try TokenKeys.sign(Array("{\(claims.joined(separator: ","))}".utf8), secret: auth.tokenSecret.text)
+        token = try ClientClaims(ttl: 0, user: "dev", mayUseEveryRoom: true).signed(for: configuration.auth)
     }
 
     private var gateway: String { hostAndPort(node.host, node.gatewayPort) }

@@ -25,14 +25,14 @@ struct SettingsTree {
         }
     }
 
-    /// Adds what this tree lacks: single settings of tables, and arrays of tables as a whole.
+    /// Adds what this tree lacks or leaves empty: single settings of tables, and arrays of tables as a whole.
     mutating func fill(from defaults: SettingsTree) {
         for section in defaults.members {
             guard case .table? = self[section.key] else {
                 if self[section.key] == nil { self[section.key] = section.value }
                 continue
             }
-            for setting in section.value.members where self[section.key, setting.key] == nil {
+            for setting in section.value.members where [nil, .string("")].contains(self[section.key, setting.key]) {
                 self[section.key, setting.key] = setting.value
             }
         }

@@ -21,6 +21,7 @@ struct ClientClaims {
     /// The room of a subscription token.
     var subscription: String?
     var grant: (capability: Capability, room: String)?
+    var mayUseEveryRoom = false
 
     /// Returns a token that nodes with these settings accept. `auth.token_secret` must not be empty.
     func signed(for auth: ClusterConfiguration.Auth) throws -> String {
@@ -33,7 +34,9 @@ struct ClientClaims {
         if !rooms.isEmpty { members.append("\"channels\":\(json: rooms)") }
         if let subscription { members.append("\"channel\":\(json: subscription)") }
         if !roles.isEmpty { members.append("\(json: auth.tokenRoles):\(json: roles)") }
-        if let (capability, room) = grant {
+        if mayUseEveryRoom {
+            members.append(#""caps":[{"channels":["*"],"match":"wildcard","allow":["sub","pub","prs"]}]"#)
+        } else if let (capability, room) = grant {
             members.append(#""caps":[{"channels":[\#(json: room)],"allow":["\#(capability.rawValue)"]}]"#)
         }
         return try TokenKeys.sign(Array("{\(members.joined(separator: ","))}".utf8), secret: auth.tokenSecret.text)
