@@ -108,7 +108,6 @@ struct DevPlan: Sendable {
         id = "1001"
         key = "shop"
         secret = "\(secrets.pusherSecret)"
-        subscription_count = true
         """
     }
 
