@@ -30,7 +30,8 @@ struct CompareConditions {
             }
         let holders = redis.topology == .sharded ? "its server has" : "the master and a replica have"
         let place =
-            redis.fsync == .always ? "it. Redis syncs each write to disk" : "it in memory. Redis syncs once a second"
+            redis.fsync == .always
+            ? "it. Redis syncs each write to disk" : "it in memory. Redis syncs to disk once a second"
         let setup =
             "Three Vencejo nodes on Redis \(redis.version): \(servers). "
             + "A stored message is acknowledged when \(holders) \(place)."

@@ -1,4 +1,5 @@
 import FoundationEssentials
+import Glibc
 
 /// The servers of a comparison. Runs single steps of the schedule on them.
 final class CompareScene {
@@ -38,9 +39,9 @@ final class CompareScene {
 
     /// True if the nodes and this program are release builds. Only those link the Swift runtime statically.
     var isOptimized: Bool {
-        ["self", "\(cluster.servers[0].pid)"].allSatisfy { process in
-            (try? String(contentsOfFile: "/proc/\(process)/maps", encoding: .utf8))?.contains("libswiftCore.so") != true
-        }
+        let maps = [getpid(), cluster.servers[0].pid].map { "/proc/\($0)/maps" }
+        // `String(contentsOfFile:)` would return only the first page of these files.
+        return (try? SystemTool.run(["grep", "--quiet", "libswiftCore.so"] + maps)) == nil
     }
 
     private func deployment(_ target: CompareTarget) throws -> Deployment {

@@ -80,7 +80,7 @@ extension HTMLReport {
         .sides .c-cluster { border-color: var(--cluster); }
         .sides .c-mode { border-color: var(--mode); }
         .sides p { margin: 2px 0; }
-        .charts { display: grid; gap: 14px; }
+        .charts { display: grid; gap: 14px; align-content: start; }
         .charts figcaption { min-height: 0; color: var(--ink); font-size: 15px; font-weight: 600; }
         .board tbody th { border-top: 1px solid var(--line); }
         .board td:first-child { padding-left: 22px; white-space: normal; }
