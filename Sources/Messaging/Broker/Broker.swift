@@ -228,6 +228,7 @@ package final class Broker {
         for relay in context.relays.all { relay.tick() }
         overload.tick(lateness: lateness)
         hub.tick()
+        context.replyMemory.tick()
         let hasWorkLeft = comparison.isBehind || digests.isReadingLongLog || driver.isEvicting
         pacer.plan(maySleep: !hasWorkLeft, needsLightTicks: digests.hasJobs)
         beginPause()

@@ -57,6 +57,8 @@ final class KeyOwner: Owner {
     /// When to look for the blocked commands of ended runs next.
     private var nextRunCheck = Instant.zero
     private var lastBusySignal = Instant.zero
+    /// When a write last got a long reply.
+    private var lastLongReply: Instant?
     /// The nodes whose clients cache keys.
     private var trackers: [NodeID] = []
     /// The effects of the last applied entries.
@@ -426,6 +428,7 @@ final class KeyOwner: Owner {
         for effect in effects {
             switch effect {
             case .decided(let relay, let sequence, let outcome):
+                if outcome.byteCount > KeyOutcome.keptMax { lastLongReply = now }
                 if let own, own.id == relay {
                     own.decide(sequence, outcome)
                     continue
@@ -534,9 +537,15 @@ final class KeyOwner: Owner {
 
     // MARK: Slow commands
 
+    /// True if writes queue behind others with long replies, and that queue has moved lately.
+    private var isPacingWrites: Bool {
+        lastLongReply.map { now - $0 < context.settings.requestTimeout } == true && unproposedEntries > 0 && isPaused
+    }
+
     /// An owner that has lost its majority stops serving, and with that stops keeping the relays waiting.
     private func signalIfBusy() {
-        guard let since = slow.busySince, now - max(since, lastBusySignal) >= RelaySignal.busyInterval,
+        guard let since = isPacingWrites ? .zero : slow.busySince,
+            now - max(since, lastBusySignal) >= RelaySignal.busyInterval,
             context.featureLevel >= FeatureLevel.longScripts
         else { return }
         lastBusySignal = now

@@ -207,11 +207,12 @@ final class KeyRelay: Relay {
         noteProgress()
         replicaReads?.requireNewRound()
         if case .waits = outcome, let command = undecided(sequence) { noteWait(command) }
-        guard let (token, hub, _) = decide(sequence) else { return }
-        if case .unknown = outcome, fetchesParts {
-            let name = LongReplies.Name(relay: id, isRead: false, number: sequence)
-            return ask(.part(LongReplyParts(name), hub: hub, token))
+        if case .unknown = outcome, fetchesParts, undecided(sequence) != nil {
+            let parts = LongReplyParts(LongReplies.Name(relay: id, isRead: false, number: sequence))
+            guard let (token, hub, _) = decide(sequence) else { return release(parts) }
+            return ask(.part(parts, hub: hub, token))
         }
+        guard let (token, hub, _) = decide(sequence) else { return }
         context.answer(token, .success(outcome), to: hub)
     }
 
@@ -260,6 +261,10 @@ final class KeyRelay: Relay {
         context.send(.keyRead(KeyRead(partition: partition, token: token, relay: id, batch: batch)), to: owner)
     }
 
+    /// Lets the owner free replies that were fetched, or that nobody waits for. Its writes may wait for that memory.
+    /// No request has this token, so the answer is ignored.
+    private func release(_ parts: LongReplyParts) { sendToOwner(parts.release, .max) }
+
     func receive(_ reply: KeyReadReply, from node: NodeID) {
         guard owner == node, let question = requests[reply.token] else { return }
         if case .notOwner = reply.status {
@@ -286,8 +291,7 @@ final class KeyRelay: Relay {
         case (.read(_, let hub, let token), _): context.answer(token, .failure(.busy), to: hub)
         case (.part(let parts, let hub, let token), .ok(.replied(let bytes))):
             guard parts.add(bytes) else { return ask(.part(parts, hub: hub, token)) }
-            // Nobody waits for the answer.
-            sendToOwner(parts.release, reply.token)
+            release(parts)
             context.answer(token, .success(.replied(parts.bytes)), to: hub)
         case (.part(_, let hub, let token), _): context.answer(token, .success(.unknown), to: hub)
         case (.poll(_, let tickets), .ok(.replied(let bytes))): polled(tickets, bytes)
@@ -296,7 +300,7 @@ final class KeyRelay: Relay {
             ask(.pollPart(LongReplyParts(name), tickets: tickets))
         case (.pollPart(let parts, let tickets), .ok(.replied(let bytes))):
             guard parts.add(bytes) else { return ask(.pollPart(parts, tickets: tickets)) }
-            sendToOwner(parts.release, reply.token)
+            release(parts)
             polled(tickets, parts.bytes)
         case (.own(_, let done), .ok(.replied(let bytes))): done(bytes)
         case (.poll, _), (.pollPart, _), (.own, _): break
@@ -309,6 +313,7 @@ final class KeyRelay: Relay {
         switch question {
         case .read(_, let hub, let client): context.answer(client, .failure(error), to: hub)
         case .part(let parts, let hub, let client):
+            release(parts)
             // The command was executed, even though its reply is lost.
             context.answer(client, parts.read == nil ? .success(.unknown) : .failure(error), to: hub)
         case .poll, .pollPart, .own: break

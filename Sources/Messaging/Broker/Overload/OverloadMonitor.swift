@@ -38,7 +38,6 @@ final class OverloadMonitor {
     }
 
     func tick(lateness: Interval) {
-        context.replyMemory.tick()
         guard shedder.isEnabled else { return }
         let target = context.settings.hub.overloadDelay.seconds
         let sample = PressureGauge.Sample(

@@ -86,6 +86,29 @@ import Testing
         #expect([owner, other].map { memory($0).bytes } == [0, 0])
     }
 
+    @Test func `a write does not time out while the writes before it get long replies`() {
+        #expect(reply("SETRANGE k 99999 x") == ":100000\r\n")
+        let unread = ReplyMemory.Share(0, at: .client, of: memory(owner))
+        #expect(reply("GETEX k PERSIST").utf8.count == 100_011)
+        unread.bytes = 3 * LongReplyTests.limit
+        let asked = other.execute("INCR n")
+        run(11_000)
+        unread.bytes = 0
+        run()
+        #expect(other.reply(asked) == ":1\r\n")
+    }
+
+    @Test func `the owner frees the long reply to a write that has timed out`() {
+        #expect(reply("SETRANGE k 1999999 x") == ":2000000\r\n")
+        let unread = ReplyMemory.Share(3 * LongReplyTests.limit, at: .client, of: memory(owner))
+        let asked = other.execute("GETDEL k")
+        run(11_000)
+        #expect(other.reply(asked) == "timeout")
+        unread.bytes = 0
+        run()
+        #expect(reply("EXISTS k", isReadOnly: true) == ":0\r\n" && memory(owner).bytes == 0)
+    }
+
     @Test func `the owner frees the replies that wait for a node which has died`() {
         #expect(reply("SETRANGE k 1999999 x") == ":2000000\r\n")
         let unread = ReplyMemory.Share(3 * LongReplyTests.limit, at: .client, of: memory(other))
