@@ -135,13 +135,14 @@ def node_test(laptop):
 
 
 def quotes(_):
-    for page, language, gap, file in [
-        (TUTORIAL, "toml", "", "chat/cluster.toml"),
-        (TUTORIAL, "python", "\n\n", "chat/app.py"),
-        (TUTORIAL, "html", "", "chat/index.html"),
-        (DEVELOPMENT, "python", "", "pytest/tests/conftest.py"),
-    ]:
-        assert gap.join(blocks(page, language)) == (EXAMPLES / file).read_text(), f"{page.name} differs from {file}"
+    quoted = {
+        "chat/cluster.toml": blocks(TUTORIAL, "toml")[-1],
+        "chat/app.py": "\n\n".join(blocks(TUTORIAL, "python")),
+        "chat/index.html": blocks(TUTORIAL, "html")[0],
+        "pytest/tests/conftest.py": blocks(DEVELOPMENT, "python")[0],
+    }
+    for file, text in quoted.items():
+        assert text == (EXAMPLES / file).read_text(), f"the manual's quote differs from examples/{file}"
 
 
 def tutorial(laptop):
@@ -149,7 +150,8 @@ def tutorial(laptop):
 
     def start(parts, *commands):
         """Writes the files as far as the tutorial has come, and starts the node and the backend."""
-        for language, file in {"toml": "cluster.toml", "python": "app.py", "html": "index.html"}.items():
+        (laptop.project / "cluster.toml").write_text(blocks(TUTORIAL, "toml")[parts - 1])
+        for language, file in {"python": "app.py", "html": "index.html"}.items():
             (laptop.project / file).write_text("".join(blocks(TUTORIAL, language)[:parts]))
         for command, url in zip(commands, ["http://localhost:9000/health/ready", "http://localhost:5000"]):
             terminal = laptop.terminal(command)

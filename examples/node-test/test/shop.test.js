@@ -54,5 +54,5 @@ test("another customer cannot follow her orders", async (t) => {
   const { openPage } = await setUp(t);
   const page = await openPage("bob", "orders#ann");
 
-  assert.equal((await page.receive()).message, "permission denied");
+  assert.equal((await page.receive()).code, 103); // permission denied
 });

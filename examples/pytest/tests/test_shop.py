@@ -56,4 +56,4 @@ def test_a_retry_does_not_notify_her_twice(shop: Shop, open_page: OpenPage) -> N
 def test_another_customer_cannot_follow_her_orders(open_page: OpenPage) -> None:
     page = open_page("bob", "orders#ann")
 
-    assert receive(page)["message"] == "permission denied"
+    assert receive(page)["code"] == 103  # permission denied
