@@ -122,9 +122,7 @@ struct ConfigurationOptions: ParsableArguments {
                 Output.error(Installation.advice)
             } else if access(path, F_OK) != 0, config == nil {
                 Output.error("Run in the directory of cluster.toml, or name the file with --config.")
-                Output.error(
-                    "To begin without a file, run one node with `vencejo dev`, or three with `vencejo cluster`."
-                )
+                if selectsNoFile { Output.error("To begin without a file, run `vencejo dev` or `vencejo cluster`.") }
             } else if error.problems.contains(where: \.wantsAnyPort) {
                 Output.error("For a node on ports that the system chooses, run: vencejo dev --free-ports")
             }
