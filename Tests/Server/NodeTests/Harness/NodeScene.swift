@@ -71,7 +71,8 @@ struct NodeScene {
         let loops = Shards(count: 1, uring: .never, pollsIfBusy: false)
         let node = try NodeRuntime(setup, storage, ShardInboxes(loops, setup.logger), nil, members, events)
         if hasBroker {
-            let shards = try BrokerShards(on: loops, node, cluster, recovery)
+            var recovery = recovery
+            let shards = try BrokerShards(on: loops, node, cluster, &recovery)
             try await shards.start()
             shards.followReloads(of: node)
             if awaitsCluster { await shards.awaitCluster() }
