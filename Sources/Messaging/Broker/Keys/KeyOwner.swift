@@ -57,8 +57,8 @@ final class KeyOwner: Owner {
     /// When to look for the blocked commands of ended runs next.
     private var nextRunCheck = Instant.zero
     private var lastBusySignal = Instant.zero
-    /// When a write last got a long reply.
-    private var lastLongReply: Instant?
+    /// Writes have had long replies, so the next ones are expected to have them too, until this time.
+    private var expectsLongRepliesUntil = Instant.zero
     /// The nodes whose clients cache keys.
     private var trackers: [NodeID] = []
     /// The effects of the last applied entries.
@@ -228,7 +228,9 @@ final class KeyOwner: Owner {
     override func proposed(_ index: LogIndex, _ data: [UInt8]) {
         guard isServing else { return }
         if withKeys({ $0.applied }) + 1 == index { slow.estimate.index = index }
-        slow.noteProposed(index, isSlow: slow.estimate.effort >= context.settings.slowElements, isLast: !hasQueued)
+        // Like a slow entry, one with long replies is applied before the next is proposed, so that they count by then.
+        let isSlow = slow.estimate.effort >= context.settings.slowElements || now < expectsLongRepliesUntil
+        slow.noteProposed(index, isSlow: isSlow, isLast: !hasQueued)
         ahead?.unwritten.append((index, data))
     }
 
@@ -337,8 +339,9 @@ final class KeyOwner: Owner {
             }
         }
         guard effects[first...].contains(where: { longBytes($0) > 0 }) else { return }
-        let waiting = effects[..<first].reduce(longReplies.bytesOfWrites(at: now)) { $0 + longBytes($1) }
-        guard waiting > (isServing ? 2 * context.replyMemory.limit : 0) else { return }
+        let waiting = effects[..<first].reduce(0) { $0 + longBytes($1) }
+        let memory = context.replyMemory
+        guard isServing ? waiting + memory.bytes > 4 * memory.limit : waiting > 0 else { return }
         for row in first..<effects.count where longBytes(effects[row]) > 0 {
             if case .decided(let relay, let sequence, _) = effects[row] {
                 effects[row] = .decided(relay: relay, sequence: sequence, .unknown)
@@ -425,10 +428,11 @@ final class KeyOwner: Owner {
         // This shard's own relay is called directly.
         let own = context.relays[keys: partition]
         var outgoing = OutgoingKeyResults(partition)
+        var longBytes = 0
         for effect in effects {
             switch effect {
             case .decided(let relay, let sequence, let outcome):
-                if outcome.byteCount > KeyOutcome.keptMax { lastLongReply = now }
+                if outcome.byteCount > KeyOutcome.keptMax { longBytes += outcome.byteCount }
                 if let own, own.id == relay {
                     own.decide(sequence, outcome)
                     continue
@@ -442,6 +446,7 @@ final class KeyOwner: Owner {
             case .published: assertionFailure("the publisher has taken the messages")
             }
         }
+        if longBytes > LongReplies.sizedPartBytes { expectsLongRepliesUntil = now + context.settings.requestTimeout }
         own?.removeDecided()
         // The result `.waits` has to arrive before the reply to the blocked command.
         for var message in outgoing.results {
@@ -538,9 +543,7 @@ final class KeyOwner: Owner {
     // MARK: Slow commands
 
     /// True if writes queue behind others with long replies, and that queue has moved lately.
-    private var isPacingWrites: Bool {
-        lastLongReply.map { now - $0 < context.settings.requestTimeout } == true && unproposedEntries > 0 && isPaused
-    }
+    private var isPacingWrites: Bool { now < expectsLongRepliesUntil && unproposedEntries > 0 && isPaused }
 
     /// An owner that has lost its majority stops serving, and with that stops keeping the relays waiting.
     private func signalIfBusy() {

@@ -87,15 +87,29 @@ import Testing
     }
 
     @Test func `a write does not time out while the writes before it get long replies`() {
-        #expect(reply("SETRANGE k 99999 x") == ":100000\r\n")
+        #expect(reply("SETRANGE k 1999999 x") == ":2000000\r\n")
         let unread = ReplyMemory.Share(0, at: .client, of: memory(owner))
-        #expect(reply("GETEX k PERSIST").utf8.count == 100_011)
+        #expect(reply("GETEX k PERSIST").utf8.count == 2_000_012)
         unread.bytes = 3 * LongReplyTests.limit
         let asked = other.execute("INCR n")
         run(11_000)
         unread.bytes = 0
         run()
         #expect(other.reply(asked) == ":1\r\n")
+    }
+
+    @Test func `writes with long replies are proposed one by one, so a backlog stops when memory runs out`() {
+        #expect(reply("SETRANGE k 4999999 x") == ":5000000\r\n" && reply("GETEX k PERSIST").utf8.count == 5_000_012)
+        #expect(reply("HSET h f " + String(repeating: "x", count: 5_000_000)) == ":1\r\n")
+        let unread = ReplyMemory.Share(3 * LongReplyTests.limit, at: .client, of: memory(other))
+        // Each of these commands is long enough for an entry of its own.
+        let line = "HGETEX h FIELDS 2 f " + String(repeating: "g", count: 200_000)
+        let asked = (0..<8).map { _ in other.execute(line) }
+        run(500)
+        #expect(memory(owner).bytes < 3 * LongReplyTests.limit)
+        unread.bytes = 0
+        run(1000)
+        #expect(asked.allSatisfy { other.reply($0).utf8.count == 5_000_021 })
     }
 
     @Test func `the owner frees the long reply to a write that has timed out`() {
