@@ -29,6 +29,21 @@ PRELUDE = """
 NODE_STATES = "#nodes [data-label=State] .badge"
 GRANTS = {"admin_read_messages": "no_password", "admin_publish_messages": "no_password"}
 
+NAMESPACES = """
+[[namespace]]
+prefix = "chat:"
+editable = true
+subscribe_roles = ["*"]
+publish_roles = ["*"]
+[[namespace]]
+prefix = "tickets"
+keyed = true
+subscribe_roles = ["staff"]
+[[namespace]]
+prefix = "typing"
+class = "best_effort"
+"""
+
 
 class Console(Tab):
     def __init__(self, starter):
@@ -65,6 +80,17 @@ class Console(Tab):
             self.run(f"""document.activeElement.value = {json.dumps(value)};
                 document.activeElement.dispatchEvent(new Event("change", {{ bubbles: true }}))""")
         self.press(".primary")
+
+    def open_room(self, room):
+        self.run(f"location.hash = 'room?name={quote(room)}'")
+        self.shows("h1, #feed", room, "live")
+
+    def trace(self, user):
+        self.focus("[name=traced]")
+        self.run(f"document.activeElement.value = {json.dumps(user)}")
+        self.press("#trace")
+        self.shows("h3", user)
+        self.says("#tracing", "Tracing on")
 
     def confirm(self, selector, outcome):
         self.press(selector)
@@ -155,14 +181,19 @@ def room_page(starter: Starter, page: Console) -> None:
     """The room has a consumer that acknowledges nothing."""
     page.press("a[href^='#room?name=%3Cimg']")
     page.says(".messages", '{"text":"hello"}')
+    page.shows("h1, dd", MARKUP, "default", "guaranteed", "1")
+    page.press("[id^=trace-]")
+    page.says("#tracing", "Tracing on n1, n2, n3")
     message = f'["{MARKUP}",12345678901234567890]'
     page.press("#publish")
     page.submit(data=MARKUP)
     page.says("dialog .problem", "must be JSON")
     page.submit(data=message)
     page.shows(".messages li:first-child pre", message)
-    last = page.texts(".messages li:first-child p")[0].split()[1]
-    page.shows("[data-label=Cursor], [data-label=User], [data-label=Lag]", MARKUP, "worker", last)
+    last = page.texts(".messages li:first-child span")[0].split()[1]
+    page.shows(".steps li:first-child span", "sent", f"Offset {last}", "n2")
+    page.press("#reload")
+    page.shows(".card:has(#reload) td:is(:nth-child(-n+2), [data-label=Lag])", MARKUP, "worker", last)
     assert page.run("document.documentElement.scrollWidth <= 360 && !document.querySelector('main img')")
     for port in 9010, 9020:
         url = f"http://{starter.host}:{port}/room/consumers?room={quote(MARKUP)}"
@@ -228,6 +259,79 @@ def failover(starter):
     page.shows("main button:enabled")
 
 
+def changes_and_filters(starter: Starter, page: Console) -> None:
+    """Ann has a filter, and Bob gets everything."""
+    room = "chat:7"
+    starter.call_api("publish", channel=room, data="stored", tags={"team": "red"})
+    page.open_room(room)
+    ann = join(starter, "ann", room, tf={"key": "team", "cmp": "eq", "val": "red"})
+    join(starter, "bob", room)
+    page.shows("dd", "chat:", "guaranteed, editable", "2")
+    page.trace("ann")
+    page.shows(".checks .badge", "Has 1 connection", "Is subscribed on 1 connection")
+    starter.call_api("message_edit", channel=room, offset=1, data=MARKUP)
+    starter.call_api("publish", channel=room, data="spam", tags={MARKUP: MARKUP})
+    starter.call_api("message_remove", channel=room, offset=3)
+    ann.send(json.dumps({"id": 3, "publish": {"channel": room, "data": "own"}}))
+    page.shows(".messages pre", '"own"', '"spam"', f'"{MARKUP}"', '"stored"')
+    page.shows(".effect", "removes message 3", "edits message 1")
+    page.shows(".outdated i", "removed at offset 4", "edited at offset 2")
+    page.shows(".tag", f"{MARKUP}: {MARKUP}", "team: red")
+    page.shows(".steps .badge", "not sent", "sent", "not sent", "sent")
+    page.says(".steps", '"team" eq "red"')
+    assert page.run("!document.querySelector('main img')")
+
+    page.press("#pause")
+    page.shows("#feed", "paused")
+    starter.call_api("publish", channel=room, data="meanwhile")
+    page.press("#pause")
+    page.shows(".messages span:first-child", *(f"Offset {offset}" for offset in range(6, 0, -1)))
+
+
+def rows_and_refusals(starter: Starter, page: Console) -> None:
+    """Ann is connected, and lacks the room's role."""
+    page.open_room("tickets")
+    page.press("#publish")
+    page.submit(key=MARKUP, data="1", tags='{"team": "red"}')
+    page.shows(".tag", "team: red")
+    starter.call_api("map_remove", channel="tickets", key=MARKUP)
+    page.shows(".effect", f"removes row {MARKUP}", f"sets row {MARKUP}")
+    page.shows(".outdated pre", "1")
+    page.trace("ann")
+    page.shows(".checks .critical", "May not subscribe", "Is not subscribed to this room")
+    page.says(".checks", 'none of the roles ["staff"]')
+    page.trace("eve")
+    page.shows(".checks .badge", "Is not connected")
+    starter.websocket().send(json.dumps({"id": 1, "connect": {"token": token("eve", lifetime=-600)}}))
+    page.says(".steps", "expired")
+
+
+def unstored_messages(starter: Starter, page: Console) -> None:
+    """An imitation of a row's tag is only a tag."""
+    page.open_room("typing")
+    starter.call_api("publish", channel="typing", data=1, tags={"vencejo.key": "k"})
+    page.shows(".messages :is(pre, .effect)", "1")
+    page.press("#pause")
+    page.shows("#feed", "paused")
+    page.press("#pause")
+    page.shows("#feed", "live")
+    starter.call_api("publish", channel="typing", data=2)
+    page.shows(".messages :is(pre, .hole)", "2", "Messages may be missing here.", "1")
+
+
+def live_rooms(starter):
+    starter.serve(NAMESPACES, auth_token_secret=SECRET, auth_api_key=API_KEY, **GRANTS)
+    page = Console(starter)
+    changes_and_filters(starter, page)
+    rows_and_refusals(starter, page)
+    unstored_messages(starter, page)
+
+    page.view("1", "Overview")
+    page.shows(".plot:nth-child(4) strong", "2")
+    assert page.texts(".plot:nth-child(4) .spread + .axis")[0].isdigit()
+    assert not {"Stalled consumers", "Webhooks", "Backups"} & set(page.texts("h2"))
+
+
 def permissions(starter):
     starter.serve(
         '[admin]\noperate_roles = ["sre"]\n[[namespace]]\nprefix = "staff:"\nsubscribe_roles = ["staff"]',
@@ -243,7 +347,11 @@ def permissions(starter):
     page.shows("main button")
     page.run("location.hash = 'room?name=a'")
     page.says("main", "admin.read_messages")
-    page.shows("#publish, #reload")
+    page.shows("#publish, #pause")
+    page.focus("[name=traced]")
+    page.call("Input.insertText", text="ann")
+    page.press("#trace")
+    page.says("main", "you need the permission to operate")
     page.view("6", "Permissions")
     for fields, answer in (
         ({"client": "user", "user": "ann", "roles": "x, staff"}, 'one of the roles ["staff"]'),
@@ -307,11 +415,18 @@ def redis_mode(starter):
     redis = starter.spawn("redis-server", "--bind", starter.host, "--port", "7000", "--protected-mode", "no")
     url = f"redis://{starter.host}:7000"
     tokens = {"auth_token_secret": SECRET, "auth_default_access": "closed"}
-    starter.serve(cluster_mode="cluster", cluster_backplane="redis", redis_url=url, **tokens)
+    starter.serve(cluster_mode="cluster", cluster_backplane="redis", redis_url=url, **tokens, **GRANTS)
     join(starter, "ann", "lobby")
     page = Console(starter)
     page.says(".halves", "lobby")
     page.says("[data-label=User]", "ann")
+    page.open_room("lobby")
+    page.trace("ann")
+    page.says("main", "only this node's clients are traced")
+    page.press("#publish")
+    page.submit(data="1")
+    page.shows(".messages pre, .steps .badge", "1", "sent")
+    page.view("1", "Overview")
     starter.nodes[0].send_signal(signal.SIGSTOP)
     page.says("#banner", "Stale data")
     starter.nodes[0].send_signal(signal.SIGCONT)
@@ -322,5 +437,5 @@ def redis_mode(starter):
 
 
 if __name__ == "__main__":
-    TESTS = failover, permissions, webhook, backlogs, planned_restart, redis_mode
+    TESTS = failover, live_rooms, permissions, webhook, backlogs, planned_restart, redis_mode
     main({test.__name__: (test, Starter) for test in TESTS})

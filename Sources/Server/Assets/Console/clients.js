@@ -44,9 +44,10 @@ function list(query, isBrief) {
   if (!value) return note(message);
   const columns = ["User", "Node", "#Queued", "#Ping", "#Connected", "Address", "Transport", "Rooms", "#"]
     .slice(0, isBrief ? 4 : undefined);
+  const isFiltered = query.user || query.room || query.address;
   const rows = value.clients.map((client) => row(client).slice(0, columns.length));
   return [
-    table(columns, rows, "No clients found."),
+    table(columns, rows, isFiltered ? "No client matches." : "No web client is connected."),
     value.total > rows.length && note(`${rows.length} of ${plural(value.total, "client")}`),
     value.unreached.length > 0 && note(`Clients of ${value.unreached.join(", ")} are missing: no answer.`),
   ];

@@ -9,7 +9,7 @@ import { keepRunning, sleep } from "./tasks.js";
 
 /**
  * @typedef {{time: number, node: string, step: string, problem: boolean, detail: string, room?: string,
- *   message_id?: string}} TraceRecord
+ *   user?: string, message_id?: string}} TraceRecord
  * @typedef {{id: string, room: string, user: string, end: number, records: TraceRecord[], skipped: number,
  *   nodes: Map<string, string>}} Trace
  *   `nodes` has those that were asked, each with the reason why it is not traced.
@@ -35,8 +35,14 @@ function stopTrace() {
   redraw();
 }
 
-/** Each node has its own loop, so that one that hangs does not let the others' traces expire.
- * @param {Trace} trace @param {string} node @param {AbortSignal} signal */
+/** Nodes also report what the user publishes, and who gets it. @param {Trace} trace @param {TraceRecord} record */
+const concerns = (trace, { user, room = trace.room, step }) =>
+  user === trace.user && room === trace.room && !["received", "confirmed"].includes(step);
+
+/**
+ * Each node has its own loop, so that one that hangs does not let the others' traces expire.
+ * @param {Trace} trace @param {string} node @param {AbortSignal} signal
+ */
 async function record(trace, node, signal) {
   // Without the room, because a refused connection has none.
   const query = { id: trace.id, user: trace.user };
@@ -45,7 +51,7 @@ async function record(trace, node, signal) {
     try {
       /** @type {{records: TraceRecord[], skipped: number}} */
       const { records, skipped } = await call(at(node, "trace"), query);
-      const own = records.filter(({ room = trace.room }) => room === trace.room).reverse();
+      const own = records.filter((each) => concerns(trace, each)).reverse();
       trace.records = [...own, ...trace.records].sort((a, b) => b.time - a.time).slice(0, recordsMax);
       trace.skipped += skipped;
       trace.nodes.set(node, "");
@@ -101,7 +107,7 @@ const loadAccess = onDemand(async ({ room, user }) => {
   return { connected: clients.length, subscribed, explanation, unreached };
 });
 
-/** The conditions for getting a message, up to the first that is not met. @param {Trace} trace */
+/** The conditions for getting a message. @param {Trace} trace */
 function checks({ id, room, user }) {
   const { value, message } = loadAccess({ id, room, user }, 1500);
   if (!value) return note(message);
@@ -109,7 +115,8 @@ function checks({ id, room, user }) {
   /** @param {boolean} holds @param {string} verdict @param {import("./dom.js").Content[]} details */
   const check = (holds, verdict, ...details) =>
     h("li", {}, h("p", {}, badge(holds ? "good" : "critical", verdict)), ...details);
-  const explorer = h("a", { href: `#permissions?${new URLSearchParams({ room })}` }, "Check their token");
+  const explorer = h("a", { href: `#permissions?${new URLSearchParams({ room, client: "token" })}` },
+    "Check their token");
   return h("ul.checks", {},
     connected ? check(true, `Has ${plural(connected, "connection")}`)
       : check(false, "Is not connected", note("No connection has this user. ", explorer)),

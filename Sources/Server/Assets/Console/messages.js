@@ -2,7 +2,7 @@
 
 import { publishButton } from "./actions.js";
 import { onDemand, session } from "./api.js";
-import { badge, card, h, name, note, redraw } from "./dom.js";
+import { badge, h, name, note, redraw } from "./dom.js";
 import { Feed, readHistory } from "./feed.js";
 import { clock, plural } from "./format.js";
 import { keepRunning } from "./tasks.js";
@@ -17,7 +17,9 @@ const charactersShown = 20_000;
 
 let feed = new Feed("");
 let isPaused = false;
-addEventListener("hashchange", () => ([feed, isPaused] = [new Feed(""), false]));
+/** Tells the feeds of two visits to one room apart. */
+let visit = 0;
+addEventListener("hashchange", () => ([feed, isPaused, visit] = [new Feed(""), false, visit + 1]));
 
 /** Each read is audited, so a page of older messages is not refreshed. */
 const loadOlder = onDemand(readHistory);
@@ -85,7 +87,7 @@ function older(room, before) {
 /** @param {string} room @param {boolean} isStored */
 function live(room, isStored) {
   if (feed.room !== room) feed = new Feed(room);
-  if (!isPaused) keepRunning(["feed", location.hash, `${isStored}`], (signal) => feed.follow(isStored, signal));
+  if (!isPaused) keepRunning(["feed", room, visit, isStored], (signal) => feed.follow(isStored, signal));
   const { messages, isLive, problem } = feed;
   const empty = isStored ? "No messages are stored. New ones appear here as they arrive."
     : "This room stores no messages. They appear here as they arrive.";
@@ -107,15 +109,22 @@ const liveState = () => [
   h("button", { id: "pause", onclick: togglePause }, isPaused ? "Resume" : "Pause"),
 ];
 
+/** Says how to get a right that the operator lacks. @param {string} right @param {string} purpose */
+function missing(right, purpose) {
+  if (session.rights.includes(right)) return false;
+  const isOpen = session.permission === "own" && !session.secret && !session.user;
+  return isOpen
+    ? note(`To ${purpose}, set `, h("code", {}, `admin.${right} = ["no_password"]`), " and restart the node.")
+    : note(`To ${purpose}, you need a grant in `, h("code", {}, `admin.${right}`), ".");
+}
+
 /** @param {string} room @param {import("./room.js").Namespace} namespace @param {string} before */
 export function messages(room, namespace, before) {
-  /** @param {string} right @param {string} purpose */
-  const missing = (right, purpose) => !session.rights.includes(right) &&
-    note(`To ${purpose}, you need a grant in `, h("code", {}, `admin.${right}`), ".");
   const unreadable = missing("read_messages", "see messages and consumers");
   const content = unreadable ? [unreadable]
     : before ? older(room, before) : live(room, namespace.class !== "best_effort");
-  return card("Messages",
-    h("div.more.buttons", {}, !unreadable && !before && liveState(), publishButton(room, namespace.keyed)),
+  return h("section.card", {},
+    h("div.spread", {}, h("h2", {}, "Messages"),
+      h("div.buttons", {}, !unreadable && !before && liveState(), publishButton(room, namespace.keyed))),
     ...content, missing("publish_messages", "publish"));
 }

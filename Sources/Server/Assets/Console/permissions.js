@@ -34,7 +34,7 @@ function onchange(event) {
 /** @param {import("./api.js").Query} query */
 export function permissions(query) {
   // The form is empty when the view opens, so an earlier answer would have no question.
-  if (!document.getElementById("explorer")) result = {};
+  if (!document.getElementById("explorer")) [kind, result] = [query.client ?? kind, {}];
   const { room = "", answers, problem } = result;
   return card("Permission explorer",
     note("Shows what a client may do in a room, and which rule decides. It changes nothing."),

@@ -63,7 +63,7 @@ function consumers(room, cursor, user) {
     [name(cursor), user ? name(user) : "–", `${offset}`, lag.toLocaleString("en"), `${attempts}`]);
   const rest = value ? value.total - value.consumers.length : 0;
   const isFiltered = Boolean(cursor || user);
-  if (!isFiltered && (rows?.length === 0 || message === "Loading…")) return false;
+  if (!isFiltered && rows?.length === 0) return false;
   return card("Consumers", h("button.more", { id: "reload", onclick: reload }, "Reload"),
     (isFiltered || rest > 0) && filters(h("input", { type: "hidden", name: "name", value: room }),
       field("Cursor", "cursor", { value: cursor }), field("User", "user", { value: user })),

@@ -43,13 +43,14 @@ function list(query, isBrief) {
   const { value, message } = load(query, maxAge);
   if (!value) return note(message);
   const width = !hasSizes() ? 3 : isBrief ? 4 : 7;
+  const empty = query.match ? "No room matches." : "No room has messages or subscribers yet.";
   const columns = ["Room", "#Subscribers", "#Publishes/s", "#Size", "#Messages", "#Partition", "Owner"];
   const rows = value.rooms.map((room) => [
     roomLink(room.name), count(room.subscribers), count(room.rate), bytes(room.bytes), count(room.messages),
     `p${room.partition}`, h(`span.key.${cluster.colour(room.node)}`, {}, room.node),
   ].slice(0, width));
   return [
-    table(columns.slice(0, width), rows, value.problems.length ? "" : "No rooms found."),
+    table(columns.slice(0, width), rows, value.problems.length ? "" : empty),
     value.total > rows.length && note(`${rows.length} of ${plural(value.total, "room")}`),
     ...value.problems.map((text) => note(text)),
   ];

@@ -5,7 +5,7 @@ const running = new Map();
 /** @type {Set<string>} */
 const wanted = new Set();
 
-/** Starts a task, unless it was started before. @param {string[]} key @param {(signal: AbortSignal) => unknown} task */
+/** Starts a task, unless it has been started. @param {unknown[]} key @param {(signal: AbortSignal) => unknown} task */
 export function keepRunning(key, task) {
   const id = JSON.stringify(key);
   wanted.add(id);

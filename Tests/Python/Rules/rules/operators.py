@@ -17,7 +17,7 @@ def call(cell: Cell, route: str, data: object = None, prefix: str = "", **header
 
 @rule(only=ServerAPI)
 def operators_need_grant(cell: Cell) -> None:
-    for route in ("history", "consumers", "publish"):
+    for route in ("history", "watch", "poll", "consumers", "publish"):
         for prefix in ("", "/nodes/n1", "/nodes/n2"):
             assert call(cell, route, {"text": "hello"}, prefix)[0] == 403, f"{prefix} {route}"
     assert not cell.stored()
@@ -35,3 +35,9 @@ def operators_meet_rules_of_backends(cell: Cell) -> None:
     assert call(cell, "publish", message, Origin="https://app.example.org")[0] == 403
     assert call(cell, "publish", {}, "/nodes/n2")[0] == 400
     assert len(cell.stored()) == 1
+
+
+@rule(only=ServerAPI, nodes=GRANTED, namespace=AUDITED)
+def audit_records_watch(cell: Cell) -> None:
+    assert call(cell, "watch", {})[0] == 200
+    is_audited(cell, "read", True)

@@ -14,8 +14,8 @@ extension RealProcesses {
             #expect(isPassed, "\(result.lines.suffix(60).joined(separator: "\n"))")
         }
 
-        @Test("the console has a history, follows a failover, shows rooms as text, and keeps to its user's rights")
-        func failover() async throws { try await run("failover", "permissions") }
+        @Test("the console has a history, follows a failover, shows rooms live, and keeps to its user's rights")
+        func failover() async throws { try await run("failover", "live_rooms", "permissions") }
 
         @Test("the console shows full keys, stalled consumers and outboxes, and a planned restart as planned")
         func backlogs() async throws { try await run("backlogs", "planned_restart") }
