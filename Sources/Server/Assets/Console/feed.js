@@ -52,7 +52,8 @@ export class Feed {
         await this.#watch(isStored, signal);
       } catch (error) {
         if (signal.aborted) return;
-        [this.isLive, this.problem] = [false, reason(error)];
+        // A read that got no answer has changed nothing, although it is a POST.
+        [this.isLive, this.problem] = [false, error instanceof Error && error.cause ? "no answer" : reason(error)];
         redraw();
         await sleep(retryInterval);
       }

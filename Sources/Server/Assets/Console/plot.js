@@ -25,9 +25,10 @@ addEventListener("hashchange", () => moveCursor());
 
 /** A round number a little above `value`, in units that are powers of `base`. @param {number} value */
 function ceiling(value, base = 1000) {
-  const unit = base ** Math.floor(Math.log(value) / Math.log(base));
-  const step = (unit * 10 ** Math.floor(Math.log10(value / unit))) / 2;
-  return Math.ceil((value * 1.05) / step) * step;
+  const least = value * 1.05;
+  const unit = base ** Math.floor(Math.log(least) / Math.log(base));
+  const step = (unit * 10 ** Math.floor(Math.log10(least / unit))) / 2;
+  return Math.ceil(least / step) * step;
 }
 
 /** The axis grows with the history until it covers `range`. @param {number} range */
