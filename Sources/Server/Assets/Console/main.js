@@ -15,8 +15,11 @@ import { runbook } from "./runbook.js";
 import { stopUnwanted } from "./tasks.js";
 
 const views = new Map(Object.entries({ overview, partitions, rooms, clients, events, permissions }));
-/** The views, and those without a tab. */
-const pages = new Map([...views, ...Object.entries({ room, runbook })]);
+/**
+ * The views, and those without a tab.
+ * @type {Map<string, (query: import("./api.js").Query) => import("./dom.js").Content>}
+ */
+const pages = new Map(Object.entries({ ...Object.fromEntries(views), room, runbook }));
 const themes = ["auto", "light", "dark"];
 const theme = () => localStorage.getItem("theme") ?? themes[0];
 
