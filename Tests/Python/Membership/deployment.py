@@ -50,7 +50,7 @@ class Drill:
         cluster = self.cluster
         cluster.size = 3
         cluster.settings = {name: value for name, value in cluster.settings.items() if not name.startswith("region.")}
-        cluster.settings |= TIMERS
+        cluster.settings |= TIMERS | {"resp.password": clients.REDIS_PASSWORD}
         cluster.start()
         cluster.await_status()
         self.start_balancer(haproxy)

@@ -26,6 +26,8 @@ from harness.nodes import API_KEY
 
 HERE = Path(__file__).resolve().parent
 WEB_BALANCER, REDIS_BALANCER = 8080, 6300
+# The HAProxy sample serves Redis clients only if the nodes require one.
+REDIS_PASSWORD = "a-redis-password-of-the-tests-only"
 
 WORKERS_STAY = "no worker exits"
 JOBS_RUN = "no job is lost"
@@ -313,7 +315,8 @@ class PatternSubscriber(Subscriber):
         self.stays = []
 
     def turn(self):
-        link, stay = redis.Connection(self.host, REDIS_BALANCER, protocol=2, socket_timeout=PATIENCE), None
+        options = {"password": REDIS_PASSWORD, "protocol": 2, "socket_timeout": PATIENCE}
+        link, stay = redis.Connection(self.host, REDIS_BALANCER, **options), None
         with suppress(redis.RedisError):
             link.send_command("PSUBSCRIBE", *(prefix + "*" for prefix in self.PREFIXES))
             while True:
@@ -362,7 +365,7 @@ class Queue(Client):
 
     def __init__(self, record, name):
         super().__init__(record, name)
-        self.url = f"redis://{self.host}:{REDIS_BALANCER}/{self.database}"
+        self.url = f"redis://:{REDIS_PASSWORD}@{self.host}:{REDIS_BALANCER}/{self.database}"
         variables = {"REDIS_URL": self.url, "CELERY_BROKER_URL": self.url, "PYTHONPATH": str(HERE)}
         self.environment = record.cluster.environment | variables
         self.accepted, self.refusals, self.numbers, self.worker = {}, [], count(), None

@@ -219,7 +219,8 @@ def idleness(site):
     client = site.client()
     client.publish("news", "still there")
     client.rpush("jobs", "late")
-    assert (messages.get(timeout=60), job.get(timeout=60)) == ("still there", "late")
+    until(lambda: messages.qsize() and job.qsize(), lambda: f"the message and the job\n{site.log()[-4000:]}")
+    assert (messages.get(), job.get()) == ("still there", "late")
     metrics = urlopen(f"http://{site.host}:9000/metrics").read().decode()
     counts = re.findall(r"(?m)^resp_(?:clients_refused|commands_failed)_total\S* (\d+)", metrics)
     assert set(counts) == {"0"}, counts
