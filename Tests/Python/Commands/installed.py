@@ -34,6 +34,8 @@ subprocess.run(check=True, args=["sh", "-ec", """
 ETC, HOME = Path("/etc/vencejo"), Path("/var/lib/vencejo")
 CONFIG = ETC / "cluster.toml"
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("SSL_CERT")}
+# Commands would prefer a `vencejo dev` that runs elsewhere on this machine.
+ENVIRONMENT["TMPDIR"] = SCRATCH.name
 
 
 def run(line: str, status: int | None = 0, cwd: Path = Path("."), **variables: str) -> str:
