@@ -13,10 +13,10 @@ extension RealProcesses {
             #expect(result.exit == .code(0), "\(result.lines.suffix(60).joined(separator: "\n"))")
         }
 
-        @Test("the FastAPI example survives a killed server in each stage, and misses nothing on rooms")
+        @Test("the FastAPI example survives a killed server in each stage, and misses nothing on rooms", .thorough)
         func stages() async throws { try await run("stages") }
 
-        @Test("during the example's migration, old and new workers serve each other's clients", .thorough)
+        @Test("during the example's migration, old and new workers serve each other's clients")
         func sideBySide() async throws { try await run("side_by_side") }
     }
 }
