@@ -319,7 +319,8 @@ final class KeyOwner: Owner {
         let before = withState { $0.scriptEffort }
         let first = effects.count
         try state.apply(index: entry.index, data: entry.data, into: &effects)
-        boundEffects(from: first)
+        // An owner that answers early has sent these replies already.
+        if ahead == nil { boundEffects(from: first) } else { effects.removeLast(effects.count - first) }
         let effort = withState { $0.scriptEffort } &- before
         replica.saver.noteApplied(effort: effort)
         if effort > 10 * SlowCommand.effortPerMillisecond { staleTurn = now }
