@@ -76,6 +76,7 @@ def quick_start(page):
     page.serve(nodes=3)
     for source in (page, page.enter_context(Page("../README.md"))):
         run(source.block("sh", "vencejo publish"))
+    assert run(source.block("sh", "greeting")).split() == ["OK", "hello"]
     history = run(page.block("sh", "vencejo history"))
     assert [history.count(word) for word in ('"world"', '"curl"', '"redis"')] == [2, 2, 2], history
 
