@@ -66,6 +66,7 @@ def start(starter):
 
 def chat(starter):
     cluster, browser, first, third = start(starter)
+    assert b"read_messages" in starter.await_url("http://localhost:9000/whoami", cluster)
     ann, bob, eva = (
         Page(browser, first, "Ann"),
         Page(browser, third, "Bob"),

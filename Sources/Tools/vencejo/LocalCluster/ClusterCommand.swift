@@ -72,6 +72,7 @@ struct ClusterCommand: AsyncParsableCommand {
         }
         if let data { arguments += ["--data", data] }
         if !noChat { arguments.append("--demo") }
+        ClusterCommand.showMessagesInConsole(ifOpen: configuration)
         let reporter = ClusterReporter(configuration, terminal)
         let supervisor = ClusterSupervisor(configuration, arguments: arguments) { reporter.line($0, $1) }
 
@@ -113,6 +114,15 @@ struct ClusterCommand: AsyncParsableCommand {
             throw ExitCode.failure
         }
         Output.line("Wrote \(configurationOptions.path), with three nodes on this machine.")
+    }
+
+    /// Without any authentication, the console may do what every local program can do through the HTTP API.
+    private static func showMessagesInConsole(ifOpen configuration: ClusterConfiguration) {
+        let (auth, admin) = (configuration.auth, configuration.admin)
+        guard ChatDemo(configuration) != nil, !auth.knowsUsers, auth.apiKey.isEmpty, configuration.apiKeys.isEmpty,
+            admin.messageReaders.isEmpty, admin.messagePublishers.isEmpty
+        else { return }
+        for name in ["VENCEJO_ADMIN_READ_MESSAGES", "VENCEJO_ADMIN_PUBLISH_MESSAGES"] { setenv(name, "no_password", 0) }
     }
 
     private func directories(_ configuration: ClusterConfiguration) -> [String] {
