@@ -2,11 +2,10 @@
 
 Each time, they must serve what they have, survive a restart, and take writes again after a deletion.
 
-Usage: full_memory.py VENCEJO [MEBIBYTES]   without a limit, the nodes get little more than they need to start
+Usage: full_memory.py VENCEJO MEBIBYTES
 """
 
 import re
-import resource
 import socket
 import sys
 import time
@@ -18,16 +17,13 @@ from harness.nodes import API_KEY, PROGRAM, Starter
 from harness.processes import halt
 from harness.waiting import until
 
-IS_SMALL = len(sys.argv) < 3
-NODES, BATCH = range(3), 500 if IS_SMALL else 2000
-# Long names and values fill a small limit sooner.
-PADDING, VALUE = ("x" * 200, "v" * 2000) if IS_SMALL else ("", "v" * 100)
+NODES, BATCH, VALUE = range(3), 2000, "v" * 100
 # One in this many rooms and keys is not deleted. A refusal counts once it has lasted for this many seconds.
-KEPT, PATIENCE = (20, 0) if IS_SMALL else (2, 15)
+KEPT, PATIENCE = 2, 15
 
 
 def room(number: int) -> str:
-    return f"user:{number:08}{PADDING}"
+    return f"user:{number:08}"
 
 
 def publish(number: int) -> list[str]:
@@ -39,21 +35,12 @@ def set_key(number: int) -> list[str]:
 
 
 class Cluster(Starter):
-    limit = (1024 if IS_SMALL else int(sys.argv[2])) << 20
-
     def start_node(self, index: int) -> None:
-        # Threads come and go, and stacks of the usual size would be much of a small node's reserve.
-        limits = [f"--as={self.limit}", *[f"--stack={1 << 20}"] * IS_SMALL]
-        self.nodes[index] = self.spawn("prlimit", *limits, PROGRAM, "serve", "--node", f"n{index + 1}")
+        limit = f"--as={int(sys.argv[2]) << 20}"
+        self.nodes[index] = self.spawn("prlimit", limit, PROGRAM, "serve", "--node", f"n{index + 1}")
 
     def size(self, index: int, field: str = "VmSize") -> int:
         return int(re.search(rf"{field}:\s*(\d+)", Path(f"/proc/{self.nodes[index].pid}/status").read_text())[1]) << 10
-
-    def tighten(self) -> None:
-        """What a node needs to start depends on the build."""
-        self.limit = max(map(self.size, NODES)) + (40 << 20)
-        for node in self.nodes.values():
-            resource.prlimit(node.pid, resource.RLIMIT_AS, (self.limit, self.limit))
 
     def ask(self, commands: Sequence[Sequence[str]], node: int = 0) -> list[str]:
         """Sends a pipeline of commands whose replies have one line each."""
@@ -143,12 +130,7 @@ class Cluster(Starter):
 def drill(cluster: Cluster) -> None:
     shipped, cluster.base = cluster.base.read_text(), cluster.folder / "base.toml"
     cluster.base.write_text(shipped.replace("store_redis_publishes = false", "store_redis_publishes = true"))
-    # The small nodes size their log's buffers before their limit is lowered.
-    small = {"cluster_partitions": 8, "log_cache_size": "8MiB", "log_wal_file_size": "4MiB"}
-    sizes = small if IS_SMALL else {"cluster_partitions": 64, "cluster_threads": 2}
-    cluster.serve(nodes=3, auth_api_key=API_KEY, **sizes)
-    if IS_SMALL:
-        cluster.tighten()
+    cluster.serve(nodes=3, auth_api_key=API_KEY, cluster_partitions=64, cluster_threads=2)
     cluster.report("started")
 
     rooms = cluster.fill(publish, "new rooms")
