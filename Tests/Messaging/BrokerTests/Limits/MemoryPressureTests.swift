@@ -125,6 +125,15 @@ import Testing
         #expect(told.max() == .high)
     }
 
+    @Test func `no partition keeps a buffer for the effects of its largest batch`() throws {
+        let scene = try Scene()
+        for number in 0..<500 { scene.client.publish("room\(number)", "1") }
+        scene.run()
+        let owners = (1...3).flatMap { scene.cluster.broker($0).context.replicas.all.compactMap(\.roomOwner) }
+        #expect(owners.map { $0.withState { $0.roomCount } }.reduce(0, +) == 3 * 501)
+        #expect(owners.allSatisfy { $0.effects.capacity == 0 })
+    }
+
     @Test func `a replica drops large keys before it decodes the snapshot that replaces them`() throws {
         let scene = try KeyScene()
         _ = scene.ask("SETRANGE large \(17 << 20) x")
