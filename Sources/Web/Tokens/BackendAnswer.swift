@@ -13,13 +13,32 @@ package enum BackendAnswer {
         }
         if let refusal = members.object("disconnect") { throw disconnect(refusal) }
         if let refusal = members.object("error") { throw error(refusal) }
-        if let result = members.object("result") { return result }
+        if let result = members.object("result") {
+            if hook != .rpc { try checkAgrees(result, at: hook) }
+            return result
+        }
         // PHP encodes an empty object like this. From the connect hook, it is too little to admit anybody.
         if members.isEmptyArray("result"), !members.has("error"), !members.has("disconnect") {
             return hook == .connect ? nil : try? JSONMembers(Array("{}".utf8))
         }
-        guard let name = ["disconnect", "error", "result"].first(where: members.has) else { return nil }
-        throw unusable(hook, "has sent something other than an object as \(name)")
+        if let name = ["disconnect", "error", "result"].first(where: members.has) {
+            throw unusable(hook, "has sent something other than an object as \(name)")
+        }
+        // As in Centrifugo, `{}` agrees. An answer in some other format may be meant to refuse.
+        if hook == .subscribe || hook == .publish, members.names.contains(where: members.has) {
+            throw unusable(hook, "has sent neither result, nor error, nor disconnect")
+        }
+        return nil
+    }
+
+    /// Any result agrees, so it must not have a refusal in the wrong place.
+    private static func checkAgrees(_ result: JSONMembers, at hook: Hook) throws(ConnectRefusal) {
+        if let name = ["disconnect", "error"].first(where: result.has) {
+            throw unusable(hook, "has sent \(name) inside result: to refuse, send it instead of result")
+        }
+        if hook == .subscribe || hook == .publish, result.has("allow"), result.strings("allow") == nil {
+            throw unusable(hook, "has sent an allow that is not a list: to refuse, send error instead of result")
+        }
     }
 
     /// Parses the response of any hook but `connect`. Throws if the request is refused.

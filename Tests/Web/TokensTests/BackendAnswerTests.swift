@@ -15,6 +15,16 @@ import Tokens
         #expect(throws: ConnectRefusal.self) { try BackendAnswer.read(Array(#"{"error":"no"}"#.utf8), at: .rpc) }
     }
 
+    @Test("a refusal in the wrong form admits nobody", arguments: [Hook.subscribe, .publish])
+    func misshapenRefusal(_ hook: Hook) throws {
+        for text in [#"{"allowed":false}"#, #"{"result":{"allow":false}}"#, #"{"result":{"error":{"code":403}}}"#] {
+            #expect(throws: ConnectRefusal.self) { try BackendAnswer.read(Array(text.utf8), at: hook) }
+        }
+        for text in ["{}", #"{"error":null}"#, #"{"result":{"allow":[],"error":null},"status":"ok"}"#] {
+            _ = try BackendAnswer.read(Array(text.utf8), at: hook)
+        }
+    }
+
     @Test("a member of a result is reported as unsupported if ignoring it would allow more than the backend meant")
     func unsupportedMembers() throws {
         let cases: [(Hook, name: String, value: String)] = [
