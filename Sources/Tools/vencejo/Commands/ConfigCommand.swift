@@ -3,6 +3,7 @@ import ClusterConfiguration
 import CommandKit
 import NodeAccess
 import NodeData
+import NodeKit
 import NodeMonitoring
 
 /// `vencejo config`.
@@ -37,6 +38,8 @@ struct ConfigCommand: AsyncParsableCommand {
         }
 
         func run() async throws {
+            // Whether a deployment is safe depends on its nodes.
+            if !production, configurationOptions.selectsApplication { return try checkApplication() }
             let configuration = try configurationOptions.load(for: .node)
             let directories = configuration.nodes.map(\.dataDirectory)
             try ServeCommand.checkDefaults(configuration, directories: directories)
@@ -61,11 +64,23 @@ struct ConfigCommand: AsyncParsableCommand {
             {
                 Output.line("note: only if you are upgrading, \(changed)")
             }
-            for finding in ProductionReport(configuration).closedNamespaces {
-                Output.line("closed: \(finding.key): \(finding.advice)")
-            }
+            for line in ProductionReport(configuration).closedLines { Output.line(line) }
             if print { for line in configuration.lines { Output.line(line) } }
             if production { try listOpenings(configuration) }
+        }
+
+        /// Checks a file without nodes as `vencejo dev --config` does.
+        private func checkApplication() throws {
+            let path = configurationOptions.path
+            let plan = DevPlan(dataDirectory: "data", environment: ProcessEnvironment.all)
+            do {
+                let composed = try plan.compose(file: ClusterConfiguration.readFile(path), path: path)
+                Output.line("\(path): good for `vencejo dev --config \(path)`. It has no [[node]] for other uses.")
+                for line in composed.notices + (print ? composed.configuration.lines : []) { Output.line(line) }
+            } catch let error as ConfigurationError {
+                Output.error("\(error)")
+                throw ExitCode(NodeError.configurationStatus)
+            }
         }
 
         private func listOpenings(_ configuration: ClusterConfiguration) throws {
@@ -89,4 +104,9 @@ struct ConfigCommand: AsyncParsableCommand {
 
         func run() async throws { Output.line(SettingsReference.markdown) }
     }
+}
+
+extension ProductionReport {
+    /// `closedNamespaces` for people.
+    var closedLines: [String] { closedNamespaces.map { "closed: \($0.key): \($0.advice)" } }
 }

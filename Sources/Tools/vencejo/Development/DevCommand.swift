@@ -34,6 +34,9 @@ struct DevCommand: AsyncParsableCommand {
     )
     var config: String?
 
+    @Flag(help: "Also run the PostgreSQL outboxes, which delete the rows that they publish. Never use production's.")
+    var outboxes = false
+
     @Option(help: "The port for browsers and backends. Default: 8000.")
     var port: Int?
 
@@ -105,6 +108,7 @@ struct DevCommand: AsyncParsableCommand {
         // PR_SET_PDEATHSIG would fire when the thread that started this process ends, such as a test runner's worker.
         Task {
             while getppid() == parent { try await Task.sleep(for: .milliseconds(100)) }
+            Output.error("vencejo: stopping, because the process that started `vencejo dev` has exited")
             continuation.yield()
         }
         return requests
@@ -113,11 +117,23 @@ struct DevCommand: AsyncParsableCommand {
     private func serve(in folder: DevFolder, until stopRequests: AsyncStream<Void>, began: Instant) async throws {
         let plan = try plan(in: folder)
         let composed = try compose(plan)
+        if config == nil, access("cluster.toml", F_OK) == 0 {
+            Output.error("vencejo: note: ./cluster.toml is not used; to use it, add --config cluster.toml")
+        }
+        let notices = composed.notices
+        for notice in notices { Output.error("vencejo: \(notice)") }
         try DirectoryTree.make(plan.dataDirectory)
         var supervision = Supervision()
         supervision.optionalAPIKey = DevSecrets.wellKnown.apiKey
         supervision.checksHost = plan.address == DevPlan().address
-        let node = DevNode(composed.configuration, supervision) { try compose(plan).configuration }
+        let node = DevNode(composed.configuration, supervision) {
+            try compose(plan)
+        } didReload: { reloaded in
+            do { try folder.publish(reloaded.text) } catch { Output.error("vencejo: warning: \(error)") }
+            // The node logs new warnings about settings itself.
+            let known = notices + reloaded.configuration.warnings.map { "warning: \($0)" }
+            for notice in reloaded.notices where !known.contains(notice) { Output.error("vencejo: \(notice)") }
+        }
         let (output, lifecycleRoom) = (json ? STDERR_FILENO : STDOUT_FILENO, composed.configuration.lifecycle.room)
         let activity = verbose ? ActivityLog(admin: node.admin, lifecycleRoom: lifecycleRoom, descriptor: output) : nil
         let logging = Task {
@@ -154,6 +170,7 @@ struct DevCommand: AsyncParsableCommand {
         // The folder may be one with other files, such as the project's.
         plan.dataDirectory = data.map { WorkingDirectory.absolute("\($0)/dev") } ?? folder.data
         plan.environment = ProcessEnvironment.all
+        plan.runsOutboxes = outboxes
         if isPublic { plan.secrets = try .random() }
         let gateway = port ?? (freePorts ? 0 : plan.ports.gateway)
         do {
@@ -183,10 +200,6 @@ struct DevCommand: AsyncParsableCommand {
     }
 
     private func welcome(_ configuration: ClusterConfiguration, _ folder: DevFolder, after time: Interval) throws {
-        // This command has chosen that setting, and has its own words for it.
-        var application = configuration
-        application.auth.allowAnonymousOnPublic = false
-        for warning in application.settingWarnings { Output.error("vencejo: warning: \(warning)") }
         if isPublic, configuration.namespaces.contains(where: { $0.anonymousSubscribe || $0.anonymousPublish }) {
             Output.error("vencejo: warning: whoever can reach this node may use its rooms without a token")
         }

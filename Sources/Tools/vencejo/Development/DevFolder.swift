@@ -16,8 +16,9 @@ struct DevFolder: Sendable {
     /// Has the working directory of the process.
     private var originFile: String { "\(path)/origin" }
 
-    /// Whether the node was started in this process's working directory.
-    var isFromHere: Bool { (try? ClusterConfiguration.readFile(originFile)) == WorkingDirectory.absolute(".") }
+    /// The directory in which the node was started.
+    var origin: String? { try? ClusterConfiguration.readFile(originFile) }
+    var isFromHere: Bool { origin == WorkingDirectory.absolute(".") }
 
     private static var parent: String {
         WorkingDirectory.absolute(ProcessEnvironment.all["TMPDIR"].flatMap { $0.isEmpty ? nil : $0 } ?? "/tmp")

@@ -5,6 +5,7 @@ import Glibc
 import Logging
 import Node
 import NodeSettings
+import Synchronization
 
 /// The node of `vencejo dev`, which runs in the command's process.
 struct DevNode: Sendable {
@@ -16,10 +17,12 @@ struct DevNode: Sendable {
     private let events: AsyncStream<Void>
 
     /// - Parameter reload: composes the configuration again, for `vencejo reload`.
+    /// - Parameter didReload: receives the result once the node has accepted it, and before the reload is answered.
     init(
         _ configuration: ClusterConfiguration,
         _ supervision: Supervision,
-        reload: @escaping @Sendable () throws -> ClusterConfiguration
+        reload: @escaping @Sendable () throws -> DevPlan.Result,
+        didReload: @escaping @Sendable (DevPlan.Result) -> Void
     ) {
         let own = configuration.nodes[0]
         let (events, continuation) = AsyncStream.makeStream(of: Void.self)
@@ -28,6 +31,17 @@ struct DevNode: Sendable {
         supervision.reportsWarnings = true
         supervision.onUp = { continuation.yield() }
         let (live, logger) = (LiveSettings(configuration), Logger(label: own.id))
+        // Reloads run one at a time, so the one that is being prepared has loaded last.
+        let loaded = Mutex<DevPlan.Result?>(nil)
+        let reloading = ConfigurationReload(of: own.id, live, logger) {
+            let composed = try reload()
+            loaded.withLock { $0 = composed }
+            return composed.configuration
+        }
+        live.follow { _, _ in
+            let composed = loaded.withLock { $0 }
+            return { if let composed { didReload(composed) } }
+        }
         self.events = events
         admin = AdminClient(host: own.host, port: own.adminPort, password: configuration.admin.password)
         service = Task { [supervision] in
@@ -36,7 +50,7 @@ struct DevNode: Sendable {
                 configuration: configuration,
                 node: own.id,
                 live: live,
-                reload: ConfigurationReload(of: own.id, live, logger, load: reload),
+                reload: reloading,
                 supervision: supervision,
                 logger: logger
             )

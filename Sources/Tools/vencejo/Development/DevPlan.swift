@@ -13,10 +13,14 @@ struct DevPlan: Sendable {
         var admin = 9000
     }
 
-    struct Result {
+    struct Result: Sendable {
         let configuration: ClusterConfiguration
         /// A file for the commands that connect to the node.
         let text: String
+        /// The file or the environment has outboxes, which the configuration lacks.
+        let omitsOutboxes: Bool
+        /// What a real node would refuse, and only the local origins make up for.
+        let refusals: [ConfigurationProblem]
     }
 
     /// The sections that describe machines. They are ignored in the file and in the environment.
@@ -24,12 +28,16 @@ struct DevPlan: Sendable {
         "node", "cluster", "mesh", "gossip", "region", "redis", "raft", "liveness", "drain", "admin", "tls",
     ]
 
+    private static let outbox = "postgres_outbox"
+
     /// The IP address to listen on.
     var address = "127.0.0.1"
     var ports = Ports()
     var dataDirectory = ""
     var secrets = DevSecrets.wellKnown
     var environment: [String: String] = [:]
+    /// An outbox deletes the rows that it has published, so one from a production file would take the cluster's.
+    var runsOutboxes = false
 
     /// The address at which programs on this machine reach the node.
     var host: String { ["0.0.0.0", "::"].contains(address) ? "127.0.0.1" : address }
@@ -40,29 +48,44 @@ struct DevPlan: Sendable {
         let variables = applicationVariables
         do {
             var tree = try SettingsTree(file)
+            let hasOutboxes =
+                tree[DevPlan.outbox] != nil || environment.keys.contains { DevPlan.variable($0, isOf: DevPlan.outbox) }
             try complete(&tree)
+            let refusals = file.isEmpty ? [] : problems(of: tree, path: path)
+            admitLocalPages(&tree)
             let configuration = try ClusterConfiguration.load(text: tree.text, path: path, environment: variables)
             // Commands in another terminal lack the variables of this one.
             tree["auth", "api_key"] = .string(configuration.auth.apiKey.text)
             tree["auth", "token_secret"] = .string(configuration.auth.tokenSecret.text)
             tree["resp", "password"] = .string(configuration.resp.password.text)
             tree["admin", "password"] = .string(configuration.admin.password.text)
-            return Result(configuration: configuration, text: tree.text)
+            return Result(
+                configuration: configuration,
+                text: tree.text,
+                omitsOutboxes: hasOutboxes && !runsOutboxes,
+                refusals: refusals
+            )
         } catch {
             throw located(error, in: file, path: path)
         }
     }
 
+    private var ignoredSections: [String] { DevPlan.deployment + (runsOutboxes ? [] : [DevPlan.outbox]) }
+
+    private static func variable(_ name: String, isOf section: String) -> Bool {
+        name.hasPrefix("VENCEJO_\(section.uppercased())_")
+    }
+
     /// Without `REDIS_ENABLED` and `REDIS_URL`, which are the application's here, and would select Redis mode.
     private var applicationVariables: [String: String] {
-        let ignored = DevPlan.deployment.map { "VENCEJO_\($0.uppercased())_" } + ["REDIS_"]
-        return environment.filter { name, _ in
-            name == "VENCEJO_ADMIN_PASSWORD" || !ignored.contains { name.hasPrefix($0) }
+        environment.filter { name, _ in
+            let isIgnored = name.hasPrefix("REDIS_") || ignoredSections.contains { DevPlan.variable(name, isOf: $0) }
+            return !isIgnored || name == "VENCEJO_ADMIN_PASSWORD"
         }
     }
 
     private func complete(_ tree: inout SettingsTree) throws {
-        for section in DevPlan.deployment { tree[section] = nil }
+        for section in ignoredSections { tree[section] = nil }
         tree["resp", "announce"] = nil
         tree["resp", "replica_port_offset"] = nil
         // Larger messages may need write-ahead files of the usual size.
@@ -72,11 +95,22 @@ struct DevPlan: Sendable {
         if tree["namespace"] == nil { tree.fill(from: try SettingsTree(DevDefaults.application)) }
         tree.fill(from: try SettingsTree(DevDefaults.node))
         tree.fill(from: try SettingsTree(ownSettings))
-        if case .array(let listed) = tree["auth", "origins"] ?? .array([]) {
-            let local = DevDefaults.origins.map(TOMLNode.string)
-            tree["auth", "origins"] = .array(listed + local.filter { !listed.contains($0) })
-        }
         tree["auth", "allow_anonymous_on_public"] = .boolean(true)
+    }
+
+    private func admitLocalPages(_ tree: inout SettingsTree) {
+        guard case .array(let listed) = tree["auth", "origins"] ?? .array([]) else { return }
+        let local = DevDefaults.origins.map(TOMLNode.string)
+        tree["auth", "origins"] = .array(listed + local.filter { !listed.contains($0) })
+    }
+
+    private func problems(of tree: SettingsTree, path: String) -> [ConfigurationProblem] {
+        do throws(ConfigurationError) {
+            _ = try ClusterConfiguration.load(text: tree.text, path: path, environment: applicationVariables)
+            return []
+        } catch {
+            return error.problems
+        }
     }
 
     private var ownSettings: String {

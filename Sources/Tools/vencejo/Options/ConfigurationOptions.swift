@@ -30,6 +30,22 @@ struct ConfigurationOptions: ParsableArguments {
     /// Neither the option, the environment nor the working directory selects a file.
     var selectsNoFile: Bool { config == nil && ConfigurationOptions.impliedPath == nil }
 
+    /// The selected file has only an application's settings, which `vencejo dev` can run.
+    var selectsApplication: Bool { ConfigurationOptions.isOfApplication(path) }
+
+    private static func isOfApplication(_ path: String) -> Bool {
+        !Installation.isConfiguration(path) && lacksNodes(path)
+    }
+
+    /// False if the file cannot be read. It is read again later, which a pipe would not survive.
+    private static func lacksNodes(_ path: String) -> Bool {
+        var status = stat()
+        guard stat(path, &status) == 0, status.st_mode & S_IFMT == S_IFREG,
+            let tree = try? SettingsTree(ClusterConfiguration.readFile(path))
+        else { return false }
+        return tree["node"] == nil && !ClusterConfiguration.hasNode(in: ProcessEnvironment.all)
+    }
+
     /// Nothing selects a file, so `load` takes that of the node which is installed on this machine.
     private var defaultsToInstallation: Bool { ConfigurationOptions.selectsInstallation(config) }
 
@@ -80,8 +96,8 @@ struct ConfigurationOptions: ParsableArguments {
         return read(file, ProcessEnvironment.all)
     }
 
-    /// The `vencejo dev` that a command is meant for, if any. One that was started in this directory takes precedence
-    /// over the directory's file, and any takes precedence over the installation. A file that the user names wins.
+    /// The `vencejo dev` that a command is meant for, if any. A file that the user names comes first, then a node that
+    /// was started in this directory, the directory's file, the installation, and last a node from another directory.
     private func devFolder() throws -> DevFolder? {
         // The container image names the installed file.
         let named =
@@ -89,7 +105,7 @@ struct ConfigurationOptions: ParsableArguments {
         guard named == nil else { return nil }
         let running = DevFolder.running
         let local = running.filter(\.isFromHere)
-        let candidates = local.isEmpty && selectsNoFile ? running : local
+        let candidates = local.isEmpty && selectsNoFile && !Installation.exists ? running : local
         guard candidates.count <= 1 else {
             Output.error("vencejo: `vencejo dev` is running \(candidates.count) times. Choose one with:")
             for folder in candidates {
@@ -98,11 +114,14 @@ struct ConfigurationOptions: ParsableArguments {
             }
             throw ExitCode(64)
         }
-        if !candidates.isEmpty, !selectsNoFile || Installation.exists {
-            let other = selectsNoFile ? Installation.configuration : path
+        guard let folder = candidates.first else { return nil }
+        let other = selectsNoFile ? Installation.configuration : path
+        if local.isEmpty {
+            Output.error("vencejo: using the `vencejo dev` that was started in \(folder.origin ?? "another folder")")
+        } else if !selectsNoFile || Installation.exists, !ConfigurationOptions.lacksNodes(other) {
             Output.error("vencejo: using the running `vencejo dev`; for the other nodes, add --config \(other)")
         }
-        return candidates.first
+        return folder
     }
 
     private func read(
@@ -125,6 +144,9 @@ struct ConfigurationOptions: ParsableArguments {
                 if selectsNoFile { Output.error("To begin without a file, run `vencejo dev` or `vencejo cluster`.") }
             } else if error.problems.contains(where: \.wantsAnyPort) {
                 Output.error("For a node on ports that the system chooses, run: vencejo dev --free-ports")
+            } else if ConfigurationOptions.isOfApplication(path) {
+                Output.error("For a file without nodes, run `vencejo dev --config \(path)`.")
+                if reader == .command { Output.error("Commands in the same folder then find it without --config.") }
             }
             throw ExitCode(78)
         }
