@@ -42,11 +42,35 @@ struct PortChecks {
     /// - Parameter isRunning: the node answers on its admin port.
     func findings(_ names: NameChecks, isRunning: Bool) -> [Finding] {
         listeners.flatMap { listener in
-            (listener.kind == .gossip ? [ProbeSocket.Transport.tcp, .udp] : [.tcp]).map { transport in
-                let port = Port(number: listener.port, transport: transport)
-                return finding(port, listener.kind.rawValue, at: names.bindAddress(listener.host), isRunning)
+            ports(of: listener).map {
+                finding($0, listener.kind.rawValue, at: names.bindAddress(listener.host), isRunning)
             }
         }
+    }
+
+    /// The listeners whose port another process is using.
+    func taken(_ names: NameChecks) -> [TakenPort] {
+        listeners.compactMap { listener in
+            guard let address = names.bindAddress(listener.host),
+                let port = ports(of: listener).first(where: { isTaken($0, at: address) })
+            else { return nil }
+            return TakenPort(listener: listener, holder: holders[port]?.min().map { (program(of: $0), $0) })
+        }
+    }
+
+    private func ports(of listener: NodeListener) -> [Port] {
+        (listener.kind == .gossip ? [.tcp, .udp] : [.tcp]).map { Port(number: listener.port, transport: $0) }
+    }
+
+    private func isTaken(_ port: Port, at address: String) -> Bool {
+        do { _ = try ProbeSocket(port.transport, boundTo: address, port.number) } catch {
+            return error.code == EADDRINUSE
+        }
+        return false
+    }
+
+    private func program(of process: String) -> String {
+        SystemText.rows("/proc/\(process)/comm").joined().joined(separator: " ")
     }
 
     private func finding(_ port: Port, _ setting: String, at address: String?, _ isRunning: Bool) -> Finding {
@@ -70,7 +94,7 @@ struct PortChecks {
         if isRunning, let adminProcess, processes.contains(adminProcess) {
             return check(.ok, "\(setting) is in use by this node")
         }
-        let program = SystemText.rows("/proc/\(process)/comm").joined().joined(separator: " ")
+        let program = program(of: process)
         let detail = "\(setting) is in use by \(program) (pid \(process))"
         guard program == "vencejo", !isRunning else { return check(.failed, detail, fix: fix) }
         return check(.warning, detail, fix: "If that is this node, `vencejo status` and its log say why it is silent")

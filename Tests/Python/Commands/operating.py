@@ -22,6 +22,7 @@ def event(time, kind="node"):
 
 def test_a_local_cluster_gives_up_on_a_node_that_never_starts():
     cluster = Cluster(Down("n1"))
+    cluster.release_ports()
     cluster.write("file")
     cluster.run("cluster --data file", 1, """
         n1 | vencejo: n1 does not start: the directory file/n1 cannot be used: file is a file: name another directory
@@ -29,6 +30,16 @@ def test_a_local_cluster_gives_up_on_a_node_that_never_starts():
         …restarting it in 2 s
         …n1 does not start (exit code 1): giving up
         stopped""")
+
+
+def test_a_local_cluster_refuses_a_taken_port_before_it_deletes_or_starts_anything():
+    cluster = Cluster(Down("n1"), Node("n2"))
+    cluster.release_ports()
+    cluster.write("data/n1/kept")
+    cluster.run("cluster --fresh", 1, """
+        vencejo: port n2-admin, the admin_port of n2, is in use by … (pid …).
+        Stop it, or change admin_port in cluster.toml.""", "")
+    assert (cluster.directory / "data/n1/kept").exists()
 
 
 def test_bootstrap_asks_the_first_node_once_and_waits_for_all_replicas():

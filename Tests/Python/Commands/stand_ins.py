@@ -100,6 +100,12 @@ class Cluster:
         (self.directory / name).parent.mkdir(parents=True, exist_ok=True)
         (self.directory / name).write_text(text)
 
+    def release_ports(self):
+        """Lets real nodes listen on the closed ports."""
+        for held in HELD:
+            if str(held.getsockname()[1]) in self.names:
+                held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+
     def run(self, line, status, printed="…", sent="…", **environment):
         """Checks the exit status, the output and the requests. Ports read as `n1-admin`, and … matches anything."""
         for node in self.nodes:

@@ -63,6 +63,7 @@ struct ClusterCommand: AsyncParsableCommand {
             configuration = try ConfigurationOptions.load(path)
             Output.line("\(nodes) nodes configured in \(path); other commands find them with --config \(path)")
         }
+        try await ClusterPorts.requireFree(configuration, path: configurationOptions.path)
         if fresh { try deleteData(configuration) }
         let terminal = Terminal(interactive: !noTable && !killDemo)
         var arguments = ["--config", path, "--log-level", logLevel ?? "notice"]
