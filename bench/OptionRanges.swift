@@ -21,3 +21,14 @@ func parseNames<Value>(_ text: String, of kind: String, _ find: (String) -> Valu
         return value
     }
 }
+
+/// The same for the cases of an enumeration, which the error lists.
+func parseNames<Value: CaseIterable & RawRepresentable<String>>(_ text: String, of kind: String) throws -> [Value] {
+    try text.split(separator: ",").map {
+        guard let value = Value(rawValue: String($0)) else {
+            let names = Value.allCases.map(\.rawValue).joined(separator: ", ")
+            throw ValidationError("no \(kind) named \($0): choose from \(names)")
+        }
+        return value
+    }
+}

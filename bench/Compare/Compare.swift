@@ -62,11 +62,19 @@ struct Compare: ParsableCommand {
         try requireOption("kills", size.kills, in: 0...1000)
         try requireOption("redis-kills", size.redisKills, in: 0...100)
         try requireOption("size", self.size, in: 1...60_000)
+        guard !CompareRound.schedule(size, targets: servers.noRedis ? [.cluster] : CompareTarget.modes).isEmpty else {
+            throw ValidationError(
+                """
+                nothing to measure: name a workload with --workloads. failover needs --kills above 0, and \
+                redis-failover needs --redis-kills above 0 and a Redis with replicas
+                """
+            )
+        }
     }
 
     func amount() throws -> CompareSize {
         var amount = full ? CompareSize.full : .standard
-        if let workloads { amount.workloads = try parseNames(workloads, of: "workload", CompareWorkload.init) }
+        if let workloads { amount.workloads = try parseNames(workloads, of: "workload") }
         if let rounds { (amount.rounds, amount.guaranteedRounds) = (rounds, rounds) }
         if let seconds { amount.seconds = seconds }
         if let subscribers { amount.subscribers = subscribers }

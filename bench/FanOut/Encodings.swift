@@ -36,7 +36,7 @@ struct Encodings: ParsableCommand {
         _ = try chosen()
     }
 
-    private func chosen() throws -> [Encoding] { try parseNames(encodings, of: "encoding", Encoding.init) }
+    private func chosen() throws -> [Encoding] { try parseNames(encodings, of: "encoding") }
 
     func run() throws {
         let encodings = try chosen()

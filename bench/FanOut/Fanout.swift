@@ -65,7 +65,7 @@ struct Fanout: ParsableCommand {
         }
     }
 
-    private func chosenTargets() throws -> [Target] { try parseNames(targets, of: "target", Target.init(rawValue:)) }
+    private func chosenTargets() throws -> [Target] { try parseNames(targets, of: "target") }
 
     /// A target whose servers run.
     private struct Running {

@@ -64,11 +64,11 @@ struct Faults: ParsableCommand {
     }
 
     private func chosen() throws -> [FaultMatrix.Outcome] {
-        let cells = try parseNames(self.cells, of: "cell", FaultCell.init)
+        let cells: [FaultCell] = try parseNames(self.cells, of: "cell")
         let victims = try parseNames(self.victims, of: "victim") { name in
             FaultVictim.choices.first { $0.rawValue == name }
         }
-        let balancers = try parseNames(self.balancers, of: "balancer") { FaultBalancer(rawValue: $0) }
+        let balancers: [FaultBalancer] = try parseNames(self.balancers, of: "balancer")
         return FaultMatrix.plan(cells, victims, balancers)
     }
 

@@ -42,6 +42,19 @@ struct CompareTests {
         #expect(!CompareRound.schedule(size, targets: CompareTarget.modes).contains { $0.isOverdue(size, after: 1000) })
     }
 
+    @Test(
+        "options that leave nothing to measure are refused with the next step",
+        arguments: [
+            (["--workloads", ""], "name a workload"), (["--workloads", "failover", "--kills", "0"], "--kills above 0"),
+            (["--workloads", "redis-failover", "--no-redis"], "a Redis with replicas"),
+            (["--workloads", "fanout"], "no workload named fanout: choose from fan-out, guaranteed,"),
+        ]
+    )
+    func nothingToMeasure(_ options: [String], advice: String) throws {
+        let error = try #require(throws: (any Error).self) { try Compare.parse(options) }
+        #expect(Compare.message(for: error).contains(advice))
+    }
+
     // MARK: Failover of Redis
 
     /// Messages 1 to 3 are seen in the first epoch, and the new master has only 1 and 2. Message 4 gets the offset of
