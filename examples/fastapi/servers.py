@@ -90,7 +90,7 @@ class Servers(ExitStack):
 
     def start_workers(self, app: str, ports: list[int]) -> None:
         settings = {
-            "REDIS_URL": f"redis://:{self.password}@127.0.0.1:{REDIS_PORT}",
+            "REDIS_URL": f"redis://default:{self.password}@127.0.0.1:{REDIS_PORT}",
             "ROOMS_URL": f"http://127.0.0.1:{WEB_PORT}",
             "ROOMS_API_KEY": self.api_key,
             "ROOMS_TOKEN_SECRET": self.token_secret,

@@ -365,7 +365,7 @@ class Queue(Client):
 
     def __init__(self, record, name):
         super().__init__(record, name)
-        self.url = f"redis://:{REDIS_PASSWORD}@{self.host}:{REDIS_BALANCER}/{self.database}"
+        self.url = f"redis://default:{REDIS_PASSWORD}@{self.host}:{REDIS_BALANCER}/{self.database}"
         variables = {"REDIS_URL": self.url, "CELERY_BROKER_URL": self.url, "PYTHONPATH": str(HERE)}
         self.environment = record.cluster.environment | variables
         self.accepted, self.refusals, self.numbers, self.worker = {}, [], count(), None

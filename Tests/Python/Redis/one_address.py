@@ -100,7 +100,7 @@ class Site(Starter):
     def client(self, retry=PATIENT):
         """A client with the URL that `init` prints."""
         url = re.search(r"rediss://[^,]+", self.advice)[0]
-        url = url.replace("PASSWORD", self.password).replace("BALANCER", self.balancer)
+        url = url.replace("PASSWORD", self.password).replace("HOST", self.balancer)
         options = {"ssl_ca_certs": self.authority, "socket_timeout": None, "decode_responses": True}
         return self.enter_context(redis.Redis.from_url(url, retry=retry, **options))
 

@@ -97,7 +97,8 @@ struct InitCommand: AsyncParsableCommand {
             """
 
             Give Redis clients an address that survives a node. Their password is VENCEJO_RESP_PASSWORD in secrets.env.
-              One URL    rediss://:PASSWORD@BALANCER:6379, from the HAProxy sample with REDIS_BIND set
+              One URL    rediss://default:PASSWORD@HOST:6379, from the HAProxy sample with REDIS_BIND set
+                         (HOST is a name in HAProxy's certificate, not its IP address)
               Sentinels  \(sentinels) (master \(configuration.resp.sentinelMaster), TLS with server-ca.crt)
             See docs/redis/connecting.md.
             """
