@@ -1,5 +1,6 @@
 """The chat's backend. It serves the page, issues tokens and publishes."""
 
+import hmac
 import os
 import time
 
@@ -9,6 +10,7 @@ from flask import Flask, request, send_file
 from flask.typing import ResponseReturnValue
 
 API_KEY = os.environ["VENCEJO_AUTH_API_KEY"]
+HOOK_KEY = os.environ["VENCEJO_AUTH_HOOK_KEY"]
 TOKEN_SECRET = os.environ["VENCEJO_AUTH_TOKEN_SECRET"]
 app = Flask(__name__)
 
@@ -44,6 +46,8 @@ def say() -> ResponseReturnValue:
 
 @app.post("/subscribe")
 def subscribe() -> ResponseReturnValue:
+    if not hmac.compare_digest(request.headers.get("X-API-Key", "").encode(), HOOK_KEY.encode()):
+        return "only Vencejo may call this", 401
     members = {"chat:lobby": ["ann", "bob"]}
     subscription = request.get_json()
     if subscription["user"] in members.get(subscription["channel"], []):

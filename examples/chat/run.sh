@@ -12,7 +12,8 @@ fi
 
 VENCEJO_AUTH_TOKEN_SECRET=$(openssl rand -hex 32)
 VENCEJO_AUTH_API_KEY=$(openssl rand -hex 32)
-export VENCEJO_AUTH_TOKEN_SECRET VENCEJO_AUTH_API_KEY
+VENCEJO_AUTH_HOOK_KEY=$(openssl rand -hex 32)
+export VENCEJO_AUTH_TOKEN_SECRET VENCEJO_AUTH_API_KEY VENCEJO_AUTH_HOOK_KEY
 # The node prints a line once it is ready, and stops when this process does.
 read -r _ < <(exec vencejo dev --config cluster.toml --json)
 exec .venv/bin/python -m flask run

@@ -4,6 +4,7 @@ Usage: developing.py VENCEJO [NAME ...]
 """
 
 import json
+import select
 import signal
 import socket
 import subprocess
@@ -164,6 +165,7 @@ def it_ends_with_its_parent_but_not_with_the_thread_that_started_it(laptop):
     assert publish(node, "news")[0] == 200 and laptop.leftovers()
     parent.kill()
     assert parent.stdout.read() == b"", "the node has closed its output"
+    assert "the process that started `vencejo dev` has exited" in laptop.log()
     assert not laptop.leftovers() and not listens(urlsplit(node["http"]).port)
 
 
@@ -197,15 +199,50 @@ def a_file_brings_its_permissions_and_can_be_reloaded(laptop):
     assert "subscribe" in subscribe(node, "chat:1", member) and "subscribe" in subscribe(node, "chat:1", node["token"])
     assert "error" in subscribe(node, "chat:1")
     file.write_text(file.read_text().replace("member", "staff"))
+    explain = "explain", "subscribe", "chat:1", "--user", "ann", "--role"
+    laptop.run("vencejo", "reload", "--dry-run")
+    laptop.fails(*explain, "member", status=0, saying="for the other nodes, add --config cluster.toml")
     laptop.run("vencejo", "reload")
     assert "error" in subscribe(node, "chat:1", member)
+    assert "allowed" in laptop.run("vencejo", *explain, "staff")
+
+
+def outboxes_run_only_with_a_flag_and_remote_hosts_are_named(laptop):
+    with socket.create_server(("127.0.0.1", 0)) as database:
+        url = f"postgresql://shop@127.0.0.1:{database.getsockname()[1]}/shop"
+        hooks = 'subscribe_url = "https://shop.invalid/may"\npublish_url = "http://localhost:5000/may"\n'
+        (laptop.folder / "shop.toml").write_text(f'{CHAT}{hooks}[[postgres_outbox]]\nurl = "{url}"\n')
+        laptop.environment["VENCEJO_POSTGRES_OUTBOX_0_URL"] = url
+        laptop.dev("--free-ports", "--config", "shop.toml")
+        assert "with --outboxes" in laptop.log() and "will call shop.invalid\n" in laptop.log(), laptop.log()
+        assert not select.select([database], [], [], 1)[0]
+        laptop.dev("--free-ports", "--config", "shop.toml", "--outboxes")
+        assert select.select([database], [], [], 30)[0]
+
+
+def a_file_without_nodes_is_checked_as_dev_would_run_it(laptop):
+    file = laptop.folder / "cluster.toml"
+    file.write_text('[[namespace]]\nprefix = "lot:"\nsubscribe_url = "http://localhost:5000/may"\n')
+    file.write_text(file.read_text() + '[[namespace]]\nprefix = "unused:"\n')
+    laptop.fails("status", status=78, saying="vencejo dev --config cluster.toml")
+    laptop.fails("config", "check", "--production", status=78, saying="at least one [[node]]")
+    checked = laptop.run("vencejo", "config", "check")
+    laptop.dev("--free-ports", "--config", "cluster.toml")
+    for said in checked, laptop.log():
+        assert "a real node would not start: cluster.toml: auth.origins" in said and "unused:" in said, said
+    assert "other nodes" not in laptop.run("sh", "-c", "vencejo history lot:1 2>&1", check=False)
+    assert "is not used" not in laptop.log()
+    laptop.dev("--free-ports")
+    assert "is not used; to use it, add --config cluster.toml" in laptop.log()
+    file.write_text(CHAT + "presense = true\n")
+    laptop.fails("config", "check", status=78, saying="cluster.toml:4: namespace[0].presense")
 
 
 def commands_find_it_without_options(laptop):
     laptop.fails("status", status=78, saying="vencejo dev")
     (laptop.folder / "elsewhere").mkdir()
     _, other = laptop.dev("--free-ports", cwd=laptop.folder / "elsewhere")
-    laptop.run("vencejo", "publish", "news", "far")
+    laptop.fails("publish", "news", "far", status=0, saying=f"started in {laptop.folder / 'elsewhere'}")
     _, local = laptop.dev("--free-ports")
     laptop.run("vencejo", "publish", "news", "near")
     assert "far" not in laptop.run("vencejo", "history", "news")
@@ -273,6 +310,8 @@ TESTS = [
     the_next_start_removes_the_folder_of_a_killed_node,
     a_named_folder_keeps_the_messages,
     a_file_brings_its_permissions_and_can_be_reloaded,
+    outboxes_run_only_with_a_flag_and_remote_hosts_are_named,
+    a_file_without_nodes_is_checked_as_dev_would_run_it,
     commands_find_it_without_options,
     verbose_logs_what_clients_do_and_why_they_are_refused,
     bad_input_names_the_next_step,

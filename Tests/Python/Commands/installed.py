@@ -34,7 +34,7 @@ subprocess.run(check=True, args=["sh", "-ec", """
 ETC, HOME = Path("/etc/vencejo"), Path("/var/lib/vencejo")
 CONFIG = ETC / "cluster.toml"
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("SSL_CERT")}
-# Commands would prefer a `vencejo dev` that runs elsewhere on this machine.
+# Commands must not find a `vencejo dev` that runs elsewhere on this machine.
 ENVIRONMENT["TMPDIR"] = SCRATCH.name
 
 
@@ -138,6 +138,14 @@ def test_a_backup_has_the_installed_key_however_the_file_is_selected() -> None:
 def test_health_checks_the_installed_node() -> None:
     install()
     assert "no node answers at 127.0.0.1:9000" in run("health", 1)
+
+
+def test_the_installed_node_comes_before_a_dev_node_from_another_folder() -> None:
+    install()
+    (project := Path("project")).mkdir()
+    with running([VENCEJO, "dev", "--free-ports"], cwd=project, env=ENVIRONMENT):
+        assert f"add --config {CONFIG}" in until(lambda: run("token", cwd=project), ignoring=[AssertionError])
+        assert "auth.token_secret is empty" in run("token", 78)
 
 
 def test_the_doctor_knows_why_a_directory_is_not_writable() -> None:

@@ -41,7 +41,8 @@ def settings(page):
     for path in ROOT.glob("docs/**/*.md"):
         for text in blocks(path, "toml"):
             (page.folder / "cluster.toml").write_text(text)
-            report = page.run("vencejo", "config", "check", check=False)
+            # Without --production, the sections about machines would be ignored in a file without nodes.
+            report = page.run("vencejo", "config", "check", "--production", check=False)
             assert "unknown" not in report, f"{path}: {report}"
 
 
