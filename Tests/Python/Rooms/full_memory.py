@@ -72,7 +72,7 @@ class Cluster(Starter):
             assert time.monotonic() - last_success < 120, replies[0]
             time.sleep(0.2)
 
-    def retry(self, step: Callable[[], None]) -> None:
+    def retry(self, step: Callable[[], None], seconds: float = 120) -> None:
         """A busy machine causes elections and timeouts, but no node may exit."""
 
         def passes() -> bool:
@@ -81,7 +81,7 @@ class Cluster(Starter):
             step()
             return True
 
-        until(passes, "a step to pass", 120, 0.2, ignoring=[AssertionError, KeyError, OSError])
+        until(passes, "a step to pass", seconds, 0.2, ignoring=[AssertionError, KeyError, OSError])
 
     def remove_history(self, rooms: Sequence[int]) -> None:
         calls = [{"history_remove": {"channel": room(number)}} for number in rooms]
@@ -113,8 +113,9 @@ class Cluster(Starter):
             halt(node)
         for index in NODES:
             self.start_node(index)
+        # Three nodes on two cores replay millions of rooms.
         for index in NODES:
-            self.await_ready(index)
+            self.retry(partial(self.await_ready, index), seconds=600)
         self.report("restarted")
 
     def await_writes(self, command: Sequence[str]) -> None:
