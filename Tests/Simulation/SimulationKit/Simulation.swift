@@ -86,8 +86,9 @@ package final class Simulation {
     /// Runs events for this long, or until something has failed.
     func run(for interval: Interval) {
         let end = now + interval
-        // Several times what the busiest seeds need, for every ten nodes.
-        let mostEvents = 2_000_000 * UInt64((swarm.nodes + 9) / 10)
+        // Several times what the busiest seeds need, for every ten nodes. Their heartbeats add to that while a slow
+        // sweep uses up `quietTimeout`.
+        let mostEvents = (2_000_000 + 5 * UInt64((end - .zero).milliseconds)) * UInt64((swarm.nodes + 9) / 10)
         while failures.isEmpty, let next = queue.nextTime, next <= end, let (time, event) = queue.pop() {
             now = time
             if handled % 1000 == 0 { onProgress() }
