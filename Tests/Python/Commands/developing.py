@@ -301,6 +301,12 @@ def cluster_without_a_file_runs_the_starter_and_says_little(laptop):
     assert cluster.wait(60) == 0
 
 
+def cluster_names_the_dev_that_holds_its_port(laptop):
+    laptop.dev("--listen", laptop.host)
+    laptop.configure()
+    laptop.fails("cluster", status=1, saying="port 8000, the gateway_port of n1, is in use by `vencejo dev`")
+
+
 TESTS = [
     everything_that_it_prints_works_at_once,
     the_manuals_examples_work_as_they_are,
@@ -317,5 +323,6 @@ TESTS = [
     bad_input_names_the_next_step,
     a_redis_on_the_usual_port_moves_its_own,
     cluster_without_a_file_runs_the_starter_and_says_little,
+    cluster_names_the_dev_that_holds_its_port,
 ]
 main({test.__name__: (test, Laptop) for test in TESTS})

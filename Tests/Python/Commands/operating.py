@@ -35,11 +35,12 @@ def test_a_local_cluster_gives_up_on_a_node_that_never_starts():
 def test_a_local_cluster_refuses_a_taken_port_before_it_deletes_or_starts_anything():
     cluster = Cluster(Down("n1"), Node("n2"))
     cluster.release_ports()
-    cluster.write("data/n1/kept")
+    cluster.write("data/n1/wal/0")
+    cluster.write("data/n1/meta/0")
     cluster.run("cluster --fresh", 1, """
         vencejo: port n2-admin, the admin_port of n2, is in use by … (pid …).
         Stop it, or change admin_port in cluster.toml.""", "")
-    assert (cluster.directory / "data/n1/kept").exists()
+    assert (cluster.directory / "data/n1/wal/0").exists()
 
 
 def test_bootstrap_asks_the_first_node_once_and_waits_for_all_replicas():
