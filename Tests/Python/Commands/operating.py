@@ -472,6 +472,7 @@ def test_tokens_have_all_claims_and_explain_judges_them():
 
 def test_commands_refuse_what_they_cannot_use():
     cluster = Cluster(Down("n1"), Down("n2"))
+    cluster.release_ports()
     cluster.write("d/n2/wal/precious")
     cluster.write("audit", '{"previous":"abc"}\n')
     for line, status, printed in [
