@@ -111,8 +111,12 @@ struct Swarm {
         let defaults = Swarm.defaultBroker(nodes, partitions, replicationFactor, namespaces)
         broker = Swarm.drawBroker(&random, from: defaults)
         broker.foldedBytesPerPartition = [0, 400, 3000, 1 << 20][Int(SplitMix64.mix(scenario.seed &+ 7) % 4)]
-        // With one chunk in flight, slow links or disks would need minutes for a snapshot in tiny chunks.
-        if latency + syncTime > .milliseconds(3) { broker.snapshotChunkBytes = max(broker.snapshotChunkBytes, 1000) }
+        // With one chunk in flight, slow links or disks would need minutes for a snapshot in tiny chunks, and
+        // for a sweep that moves one entry at a time.
+        if latency + syncTime > .milliseconds(3) {
+            broker.snapshotChunkBytes = max(broker.snapshotChunkBytes, 1000)
+            broker.moveBytes = max(broker.moveBytes, 300)
+        }
         // No run reaches these limits, but owners have to write them to their logs, and replicas have to keep them.
         if SplitMix64.mix(scenario.seed &+ 9).isMultiple(of: 2) {
             (broker.idempotencyLimit, broker.scriptInstructions) = (64 << 20, 50_000_000)
