@@ -18,7 +18,7 @@ struct DevFolder: Sendable {
 
     /// The directory in which the node was started.
     var origin: String? { try? ClusterConfiguration.readFile(originFile) }
-    var isFromHere: Bool { origin == WorkingDirectory.absolute(".") }
+    var isFromHere: Bool { origin == WorkingDirectory.absolute("") }
 
     private static var parent: String {
         WorkingDirectory.absolute(ProcessEnvironment.all["TMPDIR"].flatMap { $0.isEmpty ? nil : $0 } ?? "/tmp")
@@ -51,7 +51,7 @@ struct DevFolder: Sendable {
             guard flock(open(folder.path, O_RDONLY | O_CLOEXEC), LOCK_EX) == 0 else {
                 throw DevFailure("cannot lock \(folder.path). Set TMPDIR to a folder on a local disk")
             }
-            try TextFile.write(WorkingDirectory.absolute("."), to: folder.originFile)
+            try TextFile.write(WorkingDirectory.absolute(""), to: folder.originFile)
         } catch {
             folder.remove()
             throw error
