@@ -2,10 +2,10 @@ import AdminClient
 import ClusterConfiguration
 import CommandKit
 import Glibc
+import Locks
 import Logging
 import Node
 import NodeSettings
-import Synchronization
 
 /// The node of `vencejo dev`, which runs in the command's process.
 struct DevNode: Sendable {
@@ -32,7 +32,7 @@ struct DevNode: Sendable {
         supervision.onUp = { continuation.yield() }
         let (live, logger) = (LiveSettings(configuration), Logger(label: own.id))
         // Reloads run one at a time, so the one that is being prepared has loaded last.
-        let loaded = Mutex<DevPlan.Result?>(nil)
+        let loaded = Lock<DevPlan.Result?>(nil)
         let reloading = ConfigurationReload(of: own.id, live, logger) {
             let composed = try reload()
             loaded.withLock { $0 = composed }
