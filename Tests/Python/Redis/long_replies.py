@@ -134,10 +134,14 @@ def logged_pipelines(starter, nodes):
         client.set(key, b"x" * MIB)
 
     def renew(number, node, transaction):
-        pipeline = starter.client(node).pipeline(transaction=transaction)
-        for key in range(number * 5, number * 5 + 20):
-            pipeline.get(key % 60).expire(key % 60, 3600)
-        return shown(pipeline.incr("rounds").execute()[:-1])
+        def attempt():
+            pipeline = starter.client(node).pipeline(transaction=transaction)
+            for key in range(number * 5, number * 5 + 20):
+                pipeline.get(key % 60).expire(key % 60, 3600)
+            return shown(pipeline.incr("rounds").execute()[:-1])
+
+        # While the waiting replies take so small a node's reserve, it refuses the INCR.
+        return until(attempt, "memory for a write", pause=0.5, ignoring=[redis.exceptions.OutOfMemoryError])
 
     rounds = [(node, transaction) for node in range(nodes) for transaction in (False, True)]
     with ThreadPoolExecutor(12) as pool:
