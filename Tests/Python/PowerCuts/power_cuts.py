@@ -144,6 +144,12 @@ def main():
     promises = defaultdict(set)
     with Site(options.nodes) as site:
         site.power_on(options.sync)
+        if options.sync == "everysec":
+            # A cut before the first sync would undo the cluster's founding. A clean stop syncs.
+            for process in site.nodes.values():
+                process.terminate()
+                process.wait()
+            site.power_on(options.sync)
         for cut in range(1, options.cuts + 1):
             work_until_cut(site, promises, is_torn=cut % 2 == 0)
             site.power_on(options.sync)
