@@ -10,6 +10,8 @@ package struct IPAddress: Hashable, Sendable {
         self.low = low
     }
 
+    package func _rawHashValue(seed: Int) -> Int { QuickHash.key(high, low, seed: seed) }
+
     /// Parses an address as it is usually written. Returns nil for host names and for addresses with a port.
     package init?(_ text: some StringProtocol) {
         // A zone, as in `fe80::1%eth0`, only has meaning on the machine that wrote it.

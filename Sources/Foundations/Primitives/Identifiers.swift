@@ -10,6 +10,7 @@
 
     @inlinable package static func < (a: NodeID, b: NodeID) -> Bool { a.rawValue < b.rawValue }
     @inlinable package static func == (a: NodeID, b: NodeID) -> Bool { a.rawValue == b.rawValue }
+    @usableFromInline package func _rawHashValue(seed: Int) -> Int { QuickHash.key(rawValue, seed: seed) }
 
     @usableFromInline package var description: String {
         rawValue < 10_000 ? String(rawValue) : String(rawValue, radix: 16)
@@ -32,6 +33,7 @@
 
     @inlinable package static func < (a: GroupID, b: GroupID) -> Bool { a.rawValue < b.rawValue }
     @inlinable package static func == (a: GroupID, b: GroupID) -> Bool { a.rawValue == b.rawValue }
+    @usableFromInline package func _rawHashValue(seed: Int) -> Int { QuickHash.key(UInt64(rawValue), seed: seed) }
 
     @usableFromInline package var description: String { rawValue == 0 ? "control" : "p\(rawValue - 1)" }
 }
@@ -46,6 +48,7 @@
 
     @inlinable package static func < (a: PartitionID, b: PartitionID) -> Bool { a.rawValue < b.rawValue }
     @inlinable package static func == (a: PartitionID, b: PartitionID) -> Bool { a.rawValue == b.rawValue }
+    @usableFromInline package func _rawHashValue(seed: Int) -> Int { QuickHash.key(UInt64(rawValue), seed: seed) }
 
     @usableFromInline package var description: String { "p\(rawValue)" }
 }

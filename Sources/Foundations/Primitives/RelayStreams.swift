@@ -11,6 +11,9 @@ public struct RelayID: RawRepresentable, Hashable, Sendable {
 
     /// Compares the numbers, without the generic code of `RawRepresentable`.
     @inlinable public static func == (a: RelayID, b: RelayID) -> Bool { a.rawValue == b.rawValue }
+
+    /// See `QuickHash`.
+    public func _rawHashValue(seed: Int) -> Int { QuickHash.key(rawValue, seed: seed) }
 }
 
 /// The result of a relay's command. Replicas keep it until the relay has seen it.

@@ -1,3 +1,4 @@
+import Primitives
 import Rooms
 
 /// The id of a client connection on this shard: a slot and a generation. The generation distinguishes a late event for
@@ -10,6 +11,10 @@ package struct SessionID: Hashable, Sendable {
         self.slot = slot
         self.generation = generation
     }
+
+    fileprivate var word: UInt64 { UInt64(generation) << 32 | UInt64(slot) }
+
+    package func _rawHashValue(seed: Int) -> Int { QuickHash.key(word, seed: seed) }
 
     /// Used for requests that the node makes itself.
     package static let node = SessionID(slot: .max, generation: 0)
@@ -25,6 +30,8 @@ package struct RequestToken: Hashable, Sendable {
         self.session = session
         self.command = command
     }
+
+    package func _rawHashValue(seed: Int) -> Int { QuickHash.key(session.word, command, seed: seed) }
 
     /// For a request whose answer nobody waits for.
     package static let nobody = RequestToken(session: SessionID(slot: .max, generation: .max), command: 0)

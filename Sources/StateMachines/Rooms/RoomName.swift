@@ -45,6 +45,10 @@ import Primitives
         bytes.withUnsafeBytes { hasher.combine(bytes: $0) }
     }
 
+    @usableFromInline package func _rawHashValue(seed: Int) -> Int {
+        bytes.withUnsafeBytes { QuickHash.key($0, seed: seed) }
+    }
+
     /// Byte order, for deterministic listings.
     package static func precedes(_ a: RoomName, _ b: RoomName) -> Bool { a.bytes.lexicographicallyPrecedes(b.bytes) }
 }
