@@ -16,7 +16,7 @@ package struct RecordEncoder {
     }
 
     /// The finished record with its padding, and with the zeros of `fill`. Valid until `begin`.
-    package var record: [UInt8] { isPacked ? packed : writer.bytes }
+    package var record: [UInt8] { mutating get { isPacked ? packed : writer.bytes } }
 
     /// Uncompressed bytes of the body so far.
     package var bodyLength: Int { writer.count - RecordHeader.size }

@@ -81,14 +81,8 @@ struct BatchBuilder {
     @inline(__always)
     mutating func add(_ command: ParsedCommand, database: Int, writes: Bool, rules: ScriptRules?) {
         // `writer` is never bound to a name, because a second reference would copy the bytes.
-        if let rules {
-            writer!.command(database: database, arguments: rules.arguments.count + command.ranges.count)
-            for argument in rules.arguments { argument.withUnsafeBytes { writer!.argument($0) } }
-            for index in command.ranges.indices { writer!.argument(command[index]) }
-            hasLimits = true
-        } else {
-            writer!.command(database: database, command.ranges, of: command.input)
-        }
+        writer!.command(database: database, leading: rules?.arguments ?? [], command.ranges, of: command.input)
+        if rules != nil { hasLimits = true }
         rows.append(UInt16(command.row))
         size = writer!.byteCount
         if writes { isReadOnly = false }

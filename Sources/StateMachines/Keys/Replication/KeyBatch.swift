@@ -323,57 +323,35 @@ package struct KeyBatch: Equatable, Sendable {
 
 /// Writes a `.commands` batch directly from the memory of the arguments, without intermediate arrays.
 package struct KeyBatchWriter {
-    package private(set) var writer = ByteWriter()
+    package private(set) var bytes: [UInt8]
     package private(set) var count = 0
 
     /// `memory` is an array that is no longer needed. Its memory is reused. `capacity` is the expected size in bytes.
     package init(isRESP3: Bool, isResumable: Bool = false, ticket: UInt64, memory: inout [UInt8], capacity: Int = 0) {
-        swap(&writer.bytes, &memory)
-        writer.bytes.removeAll(keepingCapacity: true)
-        writer.bytes.reserveCapacity(max(128, min(capacity, 128 << 10)))
-        writer.write(KeyBatch.Kind.commands.rawValue)
-        writer.write(KeyBatch.flags(isRESP3: isRESP3, isResumable: isResumable))
-        writer.writeVarint(ticket)
+        bytes = exchange(&memory, with: [])
+        bytes.removeAll(keepingCapacity: true)
+        bytes.reserveCapacity(max(128, min(capacity, 128 << 10)))
+        bytes.append(KeyBatch.Kind.commands.rawValue)
+        bytes.append(KeyBatch.flags(isRESP3: isRESP3, isResumable: isResumable))
+        if ticket == 0 { bytes.append(0) } else { bytes.write { $0.writeVarint(ticket) } }
     }
 
-    package var bytes: [UInt8] { writer.bytes }
-    package var byteCount: Int { writer.count }
+    package var byteCount: Int { bytes.count }
 
-    /// Begins a command with this number of arguments, which are then added by `argument`.
-    package mutating func command(database: Int, arguments: Int) {
+    /// Adds a command whose arguments are `leading`, and then ranges of `input`.
+    package mutating func command(
+        database: Int,
+        leading: [[UInt8]] = [],
+        _ ranges: [Range<Int>],
+        of input: UnsafeRawBufferPointer
+    ) {
         count += 1
-        writer.write(KeyBatch.ItemTag.command.rawValue)
-        writer.writeVarint(UInt64(database))
-        writer.writeVarint(UInt64(arguments))
-    }
-
-    /// Adds a whole command, whose arguments are ascending ranges of `input`.
-    package mutating func command(database: Int, _ ranges: [Range<Int>], of input: UnsafeRawBufferPointer) {
-        guard let end = ranges.last?.upperBound, end + ranges.count < 128, database < 128 else {
-            command(database: database, arguments: ranges.count)
-            for range in ranges { argument(UnsafeRawBufferPointer(rebasing: input[range])) }
-            return
+        bytes.write { writer in
+            writer.write(KeyBatch.ItemTag.command.rawValue)
+            writer.writeVarint(UInt64(database))
+            writer.writeVarint(UInt64(leading.count + ranges.count))
+            for argument in leading { writer.writeBytes(argument) }
+            for range in ranges { writer.writeBytes(UnsafeRawBufferPointer(rebasing: input[range])) }
         }
-        // All varints of a short command are single bytes. It is appended in one piece, because every mutation of the
-        // array has a fixed cost.
-        count += 1
-        withUnsafeTemporaryAllocation(byteCount: 3 + 128, alignment: 1) { item in
-            item[0] = KeyBatch.ItemTag.command.rawValue
-            item[1] = UInt8(database)
-            item[2] = UInt8(ranges.count)
-            var size = 3
-            for range in ranges {
-                precondition(size + range.count < item.count, "arguments do not overlap")
-                item[size] = UInt8(range.count)
-                item.put(input.assumingMemoryBound(to: UInt8.self).part(range), at: size + 1)
-                size += 1 + range.count
-            }
-            writer.writeRaw(UnsafeRawBufferPointer(rebasing: item[..<size]))
-        }
-    }
-
-    package mutating func argument(_ bytes: UnsafeRawBufferPointer) {
-        writer.writeVarint(UInt64(bytes.count))
-        writer.writeRaw(bytes)
     }
 }

@@ -8,7 +8,7 @@ import Primitives
 /// body.
 package struct KeyEntryWriter {
     package static let version: UInt8 = 1
-    package private(set) var writer: ByteWriter
+    package private(set) var bytes: [UInt8] = []
     package private(set) var count = 0
 
     enum Tag: UInt8 {
@@ -47,18 +47,19 @@ package struct KeyEntryWriter {
     }
 
     package init(timestamp: Timestamp, randomSeed: UInt64, limits: EntryLimits = .none) {
-        writer = ByteWriter(capacity: 512)
-        writer.write(KeyEntryWriter.version)
-        writer.writeVarint(timestamp)
-        writer.write(randomSeed)
-        guard limits != .none else { return }
-        writer.write(Tag.limits.rawValue)
-        limits.encode(into: &writer)
+        bytes.reserveCapacity(512)
+        bytes.write { writer in
+            writer.write(KeyEntryWriter.version)
+            writer.writeVarint(timestamp)
+            writer.write(randomSeed)
+            guard limits != .none else { return }
+            writer.write(Tag.limits.rawValue)
+            limits.encode(into: &writer)
+        }
     }
 
     package var isEmpty: Bool { count == 0 }
-    package var bytes: [UInt8] { writer.bytes }
-    package var byteCount: Int { writer.count }
+    package var byteCount: Int { bytes.count }
 
     /// Adds the batch with number `sequence` of the relay's stream. The relay has seen the results of all batches below
     /// `acknowledgedBelow`.
@@ -68,74 +69,85 @@ package struct KeyEntryWriter {
         acknowledgedBelow: UInt64,
         _ batch: ArraySlice<UInt8>
     ) {
-        begin(.batch)
-        writer.write(relay.rawValue)
-        writer.writeVarint(sequence)
-        writer.writeVarint(acknowledgedBelow)
-        writer.writeBytes(batch)
+        add(.batch) { writer in
+            writer.write(relay.rawValue)
+            writer.writeVarint(sequence)
+            writer.writeVarint(acknowledgedBelow)
+            writer.writeBytes(batch)
+        }
     }
 
     package mutating func begin(seed: UInt64) {
-        begin(.begin)
-        writer.write(seed)
+        add(.begin) { writer in
+            writer.write(seed)
+        }
     }
 
-    package mutating func expire() { begin(.expire) }
-    package mutating func housekeeping() { begin(.housekeeping) }
-    package mutating func takeOver() { begin(.takeOver) }
+    package mutating func expire() { add(.expire) }
+    package mutating func housekeeping() { add(.housekeeping) }
+    package mutating func takeOver() { add(.takeOver) }
 
     package mutating func forget(_ relays: [RelayID]) {
-        begin(.forget)
-        writer.writeVarint(UInt64(relays.count))
-        for relay in relays { writer.write(relay.rawValue) }
+        add(.forget) { writer in
+            writer.writeVarint(UInt64(relays.count))
+            for relay in relays { writer.write(relay.rawValue) }
+        }
     }
 
     package mutating func setSuspended(_ isSuspended: Bool, relay: RelayID) {
-        begin(.suspension)
-        writer.write(relay.rawValue)
-        writer.write(UInt8(isSuspended ? 1 : 0))
+        add(.suspension) { writer in
+            writer.write(relay.rawValue)
+            writer.write(UInt8(isSuspended ? 1 : 0))
+        }
     }
 
     package mutating func uses(_ keys: [(database: Int, key: [UInt8])]) {
-        begin(.uses)
-        writer.writeVarint(UInt64(keys.count))
-        for (database, key) in keys {
-            writer.writeVarint(UInt64(database))
-            writer.writeBytes(key)
+        add(.uses) { writer in
+            writer.writeVarint(UInt64(keys.count))
+            for (database, key) in keys {
+                writer.writeVarint(UInt64(database))
+                writer.writeBytes(key)
+            }
         }
     }
 
     package mutating func memoryLimit(_ limit: MemoryLimit) {
-        begin(.memoryLimit)
-        limit.encode(into: &writer)
+        add(.memoryLimit) { writer in
+            limit.encode(into: &writer)
+        }
     }
 
     package mutating func scriptInstructions(_ count: Int) {
-        begin(.scriptInstructions)
-        writer.writeVarint(UInt64(count))
+        add(.scriptInstructions) { writer in
+            writer.writeVarint(UInt64(count))
+        }
     }
 
     package mutating func categories(_ categories: KeyCategories) {
-        begin(.categories)
-        categories.encode(into: &writer)
+        add(.categories) { writer in
+            categories.encode(into: &writer)
+        }
     }
 
     package mutating func invalidated(upTo number: UInt64, by partition: Int) {
-        begin(.invalidated)
-        writer.writeVarint(number)
-        writer.writeVarint(UInt64(partition))
+        add(.invalidated) { writer in
+            writer.writeVarint(number)
+            writer.writeVarint(UInt64(partition))
+        }
     }
 
     package mutating func stream(_ id: UInt64, _ channels: StoredChannels) {
-        begin(.stream)
-        writer.write(id)
-        channels.encode(into: &writer)
+        add(.stream) { writer in
+            writer.write(id)
+            channels.encode(into: &writer)
+        }
     }
 
     package mutating func forwarded(_ numbers: [UInt64]) {
-        begin(.forwarded)
-        writer.writeVarint(UInt64(numbers.count))
-        for number in numbers { writer.writeVarint(number) }
+        add(.forwarded) { writer in
+            writer.writeVarint(UInt64(numbers.count))
+            for number in numbers { writer.writeVarint(number) }
+        }
     }
 
     static func readForwarded(_ reader: inout ByteReader) throws(DecodeError) -> [UInt64] {
@@ -147,13 +159,18 @@ package struct KeyEntryWriter {
     }
 
     package mutating func level(_ level: UInt16) {
-        begin(.level)
-        writer.writeVarint(UInt64(level))
+        add(.level) { writer in
+            writer.writeVarint(UInt64(level))
+        }
     }
 
-    private mutating func begin(_ tag: Tag) {
+    @inline(__always)
+    private mutating func add(_ tag: Tag, _ fields: (inout ByteWriter) -> Void = { _ in }) {
         count += 1
-        writer.write(tag.rawValue)
+        bytes.write { writer in
+            writer.write(tag.rawValue)
+            fields(&writer)
+        }
     }
 }
 
@@ -166,7 +183,7 @@ extension KeyEntryWriter {
             return (try? reader.readVarint(), reader.position)
         }
         guard former != time else { return }
-        var writer = ByteWriter(capacity: 10)
+        var writer = ByteWriter()
         writer.writeVarint(time)
         entry.replaceSubrange(1..<end, with: writer.bytes)
     }

@@ -132,7 +132,7 @@ package struct RoomEntryWriter {
     package static let largeCommandBytes = 1 << 20
     /// Readers of the log reject longer names. No room has one, but a faulty node may send one.
     private static let roomBytesMax = 1024
-    package private(set) var writer: ByteWriter
+    package private(set) var bytes: [UInt8] = []
     package private(set) var count = 0
     package let timestamp: Timestamp
 
@@ -164,14 +164,24 @@ package struct RoomEntryWriter {
 
     package init(timestamp: Timestamp, capacity: Int = 512) {
         self.timestamp = timestamp
-        writer = ByteWriter(capacity: capacity)
-        writer.write(RoomEntryWriter.version)
-        writer.writeVarint(timestamp)
+        bytes.reserveCapacity(capacity)
+        bytes.write { writer in
+            writer.write(RoomEntryWriter.version)
+            writer.writeVarint(timestamp)
+        }
     }
 
     package var isEmpty: Bool { count == 0 }
-    package var bytes: [UInt8] { writer.bytes }
-    package var byteCount: Int { writer.count }
+    package var byteCount: Int { bytes.count }
+
+    @inline(__always)
+    private mutating func add(_ tag: Tag, _ fields: (inout ByteWriter) -> Void = { _ in }) {
+        count += 1
+        bytes.write { writer in
+            writer.write(tag.rawValue)
+            fields(&writer)
+        }
+    }
 
     /// Whether replicas can decode a command of a relay's stream. One that they cannot would stop them all.
     package static func isWellFormed(_ command: ArraySlice<UInt8>) -> Bool {
@@ -192,131 +202,129 @@ package struct RoomEntryWriter {
         acknowledgedBelow: UInt64,
         command: ArraySlice<UInt8>
     ) {
-        count += 1
-        writer.write(Tag.publish.rawValue)
-        writer.write(relay.rawValue)
-        writer.writeVarint(sequence)
-        writer.writeVarint(acknowledgedBelow)
-        writer.writeBytes(command)
+        add(.publish) { writer in
+            writer.write(relay.rawValue)
+            writer.writeVarint(sequence)
+            writer.writeVarint(acknowledgedBelow)
+            writer.writeBytes(command)
+        }
     }
 
     package mutating func cursors(_ updates: [CursorUpdate]) {
         let updates = updates.filter {
             $0.room.count <= RoomEntryWriter.roomBytesMax && $0.consumer.count <= ConsumerName.limit
         }
-        count += 1
-        writer.write((updates.hasDetails ? Tag.detailedCursors : .cursors).rawValue)
-        updates.encode(into: &writer)
+        add(updates.hasDetails ? .detailedCursors : .cursors) { writer in
+            updates.encode(into: &writer)
+        }
     }
 
     /// Writes the namespaces that apply from this entry on. They are in the log because all replicas must agree on
     /// retention, whatever is in their configuration files. A new partition also takes `epochSeed`, from which the
     /// epochs of its rooms are derived.
     package mutating func configure(_ table: NamespaceTable, epochSeed: UInt64) {
-        count += 1
-        writer.write(Tag.configure.rawValue)
-        writer.write(epochSeed)
-        table.encode(into: &writer)
+        add(.configure) { writer in
+            writer.write(epochSeed)
+            table.encode(into: &writer)
+        }
     }
 
     /// Sets `PartitionState.idempotencyLimit`.
     package mutating func idempotencyLimit(_ bytes: Int) {
-        count += 1
-        writer.write(Tag.idempotencyLimit.rawValue)
-        writer.writeVarint(UInt64(bytes))
+        add(.idempotencyLimit) { writer in
+            writer.writeVarint(UInt64(bytes))
+        }
     }
 
     /// Begins a new epoch in all rooms, derived from `epochSeed`. Written after a majority of the partition's replicas
     /// was lost for good. Acknowledged messages may be missing then, so clients with an old position must be told.
     package mutating func recover(epochSeed: UInt64) {
-        count += 1
-        writer.write(Tag.recover.rawValue)
-        writer.write(epochSeed)
+        add(.recover) { writer in
+            writer.write(epochSeed)
+        }
     }
 
     /// Switches the state to the rules and the snapshot format `format`. Written when every member of the cluster
     /// supports them.
     package mutating func adopt(format: UInt8) {
-        count += 1
-        writer.write(Tag.adopt.rawValue)
-        writer.write(format)
+        add(.adopt) { writer in
+            writer.write(format)
+        }
     }
 
     /// Deletes these rooms, except those that still contain something when the command is applied. `told` lists rooms
     /// that do not exist but whose epochs clients already know: they keep these epochs.
     package mutating func end(_ rooms: [RoomName], told: [RoomName]) {
-        count += 1
-        writer.write(Tag.end.rawValue)
-        for list in [told.filter { $0.count <= RoomEntryWriter.roomBytesMax }, rooms] {
-            writer.writeVarint(UInt64(list.count))
-            for room in list { writer.writeBytes(room.bytes) }
+        add(.end) { writer in
+            for list in [told.filter { $0.count <= RoomEntryWriter.roomBytesMax }, rooms] {
+                writer.writeVarint(UInt64(list.count))
+                for room in list { writer.writeBytes(room.bytes) }
+            }
         }
     }
 
     /// Begins a new era without deleting a room. That changes the epochs of all plain channels, except those that `end`
     /// has been told of.
     package mutating func newEra() {
-        count += 1
-        writer.write(Tag.newEra.rawValue)
+        add(.newEra)
     }
 
     /// Copies retained messages from the log below entry `upTo` to this entry, so that the log can be dropped up to
     /// there. `rooms` contains everything that is still needed from that part. `clock` is the log's time right before
     /// `upTo`.
     package mutating func move(_ rooms: [MovedRoom], upTo: LogIndex, clock: Timestamp) {
-        count += 1
-        writer.write(Tag.move.rawValue)
-        writer.writeVarint(upTo)
-        writer.writeVarint(clock)
-        writer.writeVarint(UInt64(rooms.count))
-        for room in rooms { room.encode(into: &writer) }
+        add(.move) { writer in
+            writer.writeVarint(upTo)
+            writer.writeVarint(clock)
+            writer.writeVarint(UInt64(rooms.count))
+            for room in rooms { room.encode(into: &writer) }
+        }
     }
 
     /// Says that every retained message has been moved or written since the erasure with this number.
     package mutating func rewritten(after erasure: UInt64) {
-        count += 1
-        writer.write(Tag.rewritten.rawValue)
-        writer.writeVarint(erasure)
+        add(.rewritten) { writer in
+            writer.writeVarint(erasure)
+        }
     }
 
     package mutating func spill(_ record: SpillRecord) {
-        count += 1
-        writer.write(Tag.spill.rawValue)
-        record.encode(into: &writer)
+        add(.spill) { writer in
+            record.encode(into: &writer)
+        }
     }
 
     /// The change that needs this message must follow in the same entry.
     package mutating func load(_ message: LoadedMessage) {
-        count += 1
-        writer.write(Tag.load.rawValue)
-        message.encode(into: &writer)
+        add(.load) { writer in
+            message.encode(into: &writer)
+        }
     }
 
     /// Publishes a scheduled message, unless it has left the schedule by the time this is applied.
     package mutating func release(_ release: Release) {
-        count += 1
-        writer.write(Tag.release.rawValue)
-        release.encode(into: &writer)
+        add(.release) { writer in
+            release.encode(into: &writer)
+        }
     }
 
     /// Changes a table, if the command's terms hold when it is applied.
     package mutating func change(_ command: PublishCommand) {
-        count += 1
-        writer.write(Tag.change.rawValue)
-        writer.writeBytes(command.encoded())
+        add(.change) { writer in
+            writer.writeBytes(command.encoded())
+        }
     }
 
     /// Applies retention by time and removes expired state, as of this entry's timestamp.
     package mutating func housekeeping() {
-        count += 1
-        writer.write(Tag.housekeeping.rawValue)
+        add(.housekeeping)
     }
 
     /// Like `housekeeping`, but only for the rooms in these slots, so that the work of one entry is bounded.
     package mutating func expire(slots: [Int]) {
-        count += 1
-        writer.write(Tag.expire.rawValue)
-        writer.writeVarint(UInt64(slots.count))
-        for slot in slots { writer.writeVarint(UInt64(slot)) }
+        add(.expire) { writer in
+            writer.writeVarint(UInt64(slots.count))
+            for slot in slots { writer.writeVarint(UInt64(slot)) }
+        }
     }
 }

@@ -1,0 +1,195 @@
+/// Appends little-endian integers, varints, text and length-prefixed bytes to an array.
+///
+/// An array takes about 100 instructions to append a few bytes. The writer therefore *stages* short pieces in itself,
+/// which takes 5 to 25, and appends them together. A short result is allocated once, with its exact size. The stage
+/// makes a writer large, so pass it `inout`, and keep none for each connection or message.
+///
+/// Varints are not inlined. The optimizer is very slow on an encoder with many of their loops.
+public struct ByteWriter {
+    private typealias Stage = InlineArray<384, UInt8>
+
+    /// The bytes before those of the stage.
+    private var array: [UInt8]
+    private var stagedCount = 0
+    private var stage = Stage(repeating: 0)
+
+    @inline(__always) package init(_ bytes: consuming [UInt8] = []) { array = bytes }
+
+    /// For a result that is likely to be longer than the stage.
+    @inline(__always) package init(capacity: Int) {
+        array = []
+        array.reserveCapacity(capacity)
+    }
+
+    @inline(__always) package var count: Int { array.count + stagedCount }
+
+    /// Everything that was written. Each access after a write costs an append.
+    @usableFromInline package var bytes: [UInt8] {
+        @inline(__always) mutating get {
+            if stagedCount > 0 { flush() }
+            return array
+        }
+        @inline(__always) _modify {
+            if stagedCount > 0 { flush() }
+            yield &array
+        }
+    }
+
+    /// Returns everything that was written, and leaves the writer empty.
+    @inline(__always) package mutating func take() -> [UInt8] { exchange(&bytes, with: []) }
+
+    /// Lends everything that was written. If it is short, that needs no array.
+    @inline(__always)
+    package mutating func withUnsafeBytes<R>(_ body: (UnsafeRawBufferPointer) -> R) -> R {
+        guard array.isEmpty else { return bytes.withUnsafeBytes(body) }
+        let count = stagedCount
+        return withUnsafeMutableBytes(of: &stage) { body(UnsafeRawBufferPointer(start: $0.baseAddress, count: count)) }
+    }
+
+    /// Keeps the capacity.
+    @inline(__always) package mutating func removeAll() {
+        stagedCount = 0
+        if !array.isEmpty { array.removeAll(keepingCapacity: true) }
+    }
+
+    // MARK: The stage
+
+    @inline(__always) private var free: Int { Stage.count &- stagedCount }
+
+    /// Lets `fill` write up to `limit` bytes, which must be few. It returns how many it has written.
+    @inline(__always)
+    private mutating func stage(atMost limit: Int, _ fill: (UnsafeMutableRawPointer) -> Int) {
+        assert(limit <= Stage.count, "the piece fits into an empty stage")
+        if limit > free { flush() }
+        let start = stagedCount
+        stagedCount = start &+ withUnsafeMutableBytes(of: &stage) { fill($0.baseAddress.unsafelyUnwrapped + start) }
+        assert(stagedCount - start <= limit, "the piece is no longer than announced")
+    }
+
+    /// - Parameter extra: how many bytes are about to follow.
+    @inline(never)
+    private mutating func flush(reserving extra: Int = 0) {
+        let count = exchange(&stagedCount, with: 0)
+        if extra > 0, array.capacity == 0 { array.reserveCapacity(count + extra) }
+        guard count > 0 else { return }
+        withUnsafeMutableBytes(of: &stage) { stage in
+            let staged = UnsafeRawBufferPointer(start: stage.baseAddress, count: count)
+            if array.capacity == 0 { array = [UInt8](staged) } else { array.append(contentsOf: staged) }
+        }
+    }
+
+    @inline(never)
+    private mutating func writeLong(_ content: UnsafeRawBufferPointer) {
+        // A short end often follows, which must not make the array grow.
+        flush(reserving: content.count + 64)
+        array.append(contentsOf: content)
+    }
+
+    // MARK: Numbers
+
+    @inline(__always) package mutating func write(_ value: UInt8) {
+        stage(atMost: 1) { target in
+            target.storeBytes(of: value, as: UInt8.self)
+            return 1
+        }
+    }
+
+    @inlinable @inline(__always) package mutating func write<T: FixedWidthInteger>(_ value: T) {
+        Swift.withUnsafeBytes(of: value.littleEndian) { writeRaw($0) }
+    }
+
+    /// LEB128, as in Protocol Buffers: seven bits a byte, low bits first.
+    @usableFromInline @inline(never)
+    package mutating func writeVarint(_ value: UInt64) {
+        stage(atMost: 10) { target in
+            var (rest, count) = (value, 0)
+            while rest >= 0x80 {
+                target.storeBytes(of: UInt8(truncatingIfNeeded: rest) | 0x80, toByteOffset: count, as: UInt8.self)
+                rest >>= 7
+                count &+= 1
+            }
+            target.storeBytes(of: UInt8(truncatingIfNeeded: rest), toByteOffset: count, as: UInt8.self)
+            return count &+ 1
+        }
+    }
+
+    /// Writes the digits.
+    @inline(never)
+    package mutating func writeDecimal(_ value: UInt64) {
+        withUnsafeTemporaryAllocation(of: UInt8.self, capacity: Decimal.digitsMax) { text in
+            let start = Decimal.write(value, before: Decimal.digitsMax, in: text)
+            writeRaw(UnsafeRawBufferPointer(UnsafeMutableBufferPointer(rebasing: text[start...])))
+        }
+    }
+
+    /// Overwrites four bytes at `offset`. Used for lengths that are only known after the body was written.
+    package mutating func overwrite(_ value: UInt32, at offset: Int) {
+        precondition(offset >= 0 && offset + 4 <= count, "only written bytes are overwritten")
+        let start = offset - array.count
+        guard start < 0 else {
+            return withUnsafeMutableBytes(of: &stage) {
+                $0.storeBytes(of: value.littleEndian, toByteOffset: start, as: UInt32.self)
+            }
+        }
+        if start > -4 { flush() }
+        array.withUnsafeMutableBytes { $0.storeBytes(of: value.littleEndian, toByteOffset: offset, as: UInt32.self) }
+    }
+
+    // MARK: Bytes and text
+
+    @usableFromInline @inline(__always) package mutating func writeRaw(_ content: UnsafeRawBufferPointer) {
+        guard content.count <= free else { return writeLong(content) }
+        guard let source = content.baseAddress else { return }
+        stage(atMost: content.count) { target in
+            target.copyMemory(from: source, byteCount: content.count)
+            return content.count
+        }
+    }
+
+    @inline(never) package mutating func writeRaw(_ content: [UInt8]) { content.withUnsafeBytes { writeRaw($0) } }
+
+    @inline(never) package mutating func writeRaw(_ content: ArraySlice<UInt8>) {
+        content.withUnsafeBytes { writeRaw($0) }
+    }
+
+    @inlinable package mutating func writeRaw(_ content: some Sequence<UInt8>) {
+        if content.withContiguousStorageIfAvailable({ writeRaw(UnsafeRawBufferPointer($0)) }) != nil { return }
+        bytes.append(contentsOf: content)
+    }
+
+    @inline(__always) package mutating func writeLiteral(_ text: StaticString) {
+        writeRaw(UnsafeRawBufferPointer(start: text.utf8Start, count: text.utf8CodeUnitCount))
+    }
+
+    /// Writes the text as UTF-8, without its length.
+    @inline(never) package mutating func writeText(_ text: consuming String) {
+        text.withUTF8 { writeRaw(UnsafeRawBufferPointer($0)) }
+    }
+
+    /// Writes a varint length, then the bytes.
+    @inline(never) package mutating func writeBytes(_ content: UnsafeRawBufferPointer) {
+        writeVarint(UInt64(truncatingIfNeeded: content.count))
+        writeRaw(content)
+    }
+
+    @inline(never) package mutating func writeBytes(_ content: [UInt8]) { content.withUnsafeBytes { writeBytes($0) } }
+
+    @inline(never) package mutating func writeBytes(_ content: ArraySlice<UInt8>) {
+        content.withUnsafeBytes { writeBytes($0) }
+    }
+
+    /// Writes a varint length, then the text as UTF-8.
+    @inline(never) package mutating func writeString(_ text: consuming String) {
+        text.withUTF8 { writeBytes(UnsafeRawBufferPointer($0)) }
+    }
+}
+
+extension [UInt8] {
+    /// Appends what `body` writes.
+    @inline(__always)
+    package mutating func write(_ body: (inout ByteWriter) -> Void) {
+        var writer = ByteWriter(exchange(&self, with: []))
+        body(&writer)
+        self = writer.take()
+    }
+}
