@@ -2,6 +2,20 @@ import Primitives
 import Testing
 
 @Suite struct ByteWriterTests {
+    @Test(arguments: [0, 1, 127, 128, 16_383, 16_384, UInt64.max])
+    func aVarintReplacesAByteWhereverItIs(number: UInt64) {
+        for before in [0, 1, 200, 381, 382, 383, 384, 500] {
+            for after in [0, 1, 2, 182, 183, 184, 383, 500] {
+                let (start, end) = ([UInt8](repeating: 1, count: before), (0..<after).map { UInt8($0 % 251) })
+                var writer = ByteWriter()
+                for byte in start + [0] + end { writer.write(byte) }
+                writer.replaceByte(at: before, withVarint: number)
+                let written = writer.take()
+                #expect(written == start + varint(number) + end)
+            }
+        }
+    }
+
     @Test(arguments: 0..<200 as Range<UInt64>) func anyMixOfWritesGivesWhatAnArrayWouldHold(seed: UInt64) {
         var random = Xoshiro256(seed: seed)
         var expected = [UInt8](repeating: 7, count: Int(random.below(3)))

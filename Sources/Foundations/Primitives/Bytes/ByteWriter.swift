@@ -135,6 +135,30 @@ public struct ByteWriter {
         array.withUnsafeMutableBytes { $0.storeBytes(of: value.littleEndian, toByteOffset: offset, as: UInt32.self) }
     }
 
+    /// Replaces the byte at `offset` with a varint, and moves the later bytes if that is longer.
+    @inline(never) package mutating func replaceByte(at offset: Int, withVarint value: UInt64) {
+        precondition(offset >= 0 && offset < count, "only a written byte is replaced")
+        var (rest, start) = (value, offset - array.count)
+        while start >= 0, rest < 0x80 || free > 0 {
+            let isLast = rest < 0x80
+            let moved = stagedCount - start
+            withUnsafeMutableBytes(of: &stage) { stage in
+                let place = stage.baseAddress.unsafelyUnwrapped + start
+                if !isLast { (place + 1).copyMemory(from: place, byteCount: moved) }
+                place.storeBytes(of: UInt8(truncatingIfNeeded: isLast ? rest : rest | 0x80), as: UInt8.self)
+            }
+            if isLast { return }
+            (rest, start, stagedCount) = (rest >> 7, start + 1, stagedCount + 1)
+        }
+        var index = array.count + start
+        if start >= 0 { flush() }
+        while rest >= 0x80 {
+            array.insert(UInt8(truncatingIfNeeded: rest) | 0x80, at: index)
+            (rest, index) = (rest >> 7, index + 1)
+        }
+        array[index] = UInt8(rest)
+    }
+
     // MARK: Bytes and text
 
     @usableFromInline @inline(__always) package mutating func writeRaw(_ content: UnsafeRawBufferPointer) {
