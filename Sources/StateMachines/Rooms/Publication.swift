@@ -100,15 +100,15 @@ package struct MessageBody: Equatable, Sendable {
         isRemoval = true
     }
 
-    private static let json: UInt8 = 1
-    private static let ttl: UInt8 = 2
-    private static let tagged: UInt8 = 4
-    private static let signed: UInt8 = 8
-    private static let signedForRoom: UInt8 = 16
-    private static let originated: UInt8 = signed | signedForRoom
-    private static let keyed: UInt8 = 32
-    private static let removal: UInt8 = 64
-    private static let changing: UInt8 = 128
+    static let json: UInt8 = 1
+    static let ttl: UInt8 = 2
+    static let tagged: UInt8 = 4
+    static let signed: UInt8 = 8
+    static let signedForRoom: UInt8 = 16
+    static let originated: UInt8 = signed | signedForRoom
+    static let keyed: UInt8 = 32
+    static let removal: UInt8 = 64
+    static let changing: UInt8 = 128
 
     package func encode(into writer: inout ByteWriter) {
         var flags: UInt8 = 0
@@ -151,48 +151,19 @@ package struct MessageBody: Equatable, Sendable {
     }
 
     package init(decoding body: ArraySlice<UInt8>) throws(DecodeError) {
-        let result = body.withUnsafeBytes { raw -> Result<MessageBody, DecodeError> in
-            var reader = ByteReader(raw)
-            do throws(DecodeError) {
-                var flags = try reader.readByte()
-                let ttl = flags & MessageBody.ttl != 0 ? try reader.readVarint() : 0
-                func part(_ name: StaticStringName) throws(DecodeError) -> ArraySlice<UInt8> {
-                    let count = try reader.readCount(limit: reader.remaining, name)
-                    let start = body.startIndex + reader.position
-                    _ = try reader.readRaw(count: count)
-                    return body[start..<(start + count)]
-                }
-                let key = flags & MessageBody.keyed != 0 ? Array(try part("key")) : nil
-                let tags = flags & MessageBody.tagged != 0 ? try part("tags") : []
-                var origin: MessageOrigin?
-                if flags & MessageBody.originated == MessageBody.originated {
-                    origin = try MessageOrigin(from: &reader)
-                    flags = flags & ~MessageBody.originated | (try reader.readByte()) & MessageBody.originated
-                }
-                var sender: Sender?
-                if flags & (MessageBody.signed | MessageBody.signedForRoom) != 0 {
-                    let user = try part("sender")
-                    let client = try part("sender")
-                    sender = Sender(user: user, client: client, info: try part("sender"))
-                    if flags & MessageBody.signedForRoom != 0 { sender?.roomInfo = try part("sender") }
-                }
-                let change = flags & MessageBody.changing != 0 ? try MessageChange(from: &reader) : nil
-                var message = MessageBody(
-                    payload: body[(body.startIndex + reader.position)...],
-                    isJSON: flags & MessageBody.json != 0,
-                    timeToLive: ttl,
-                    tags: tags,
-                    sender: sender
-                )
-                (message.key, message.isRemoval) = (key, flags & MessageBody.removal != 0)
-                message.change = change
-                message.origin = origin
-                return .success(message)
-            } catch {
-                return .failure(error)
-            }
-        }
-        self = try result.get()
+        let layout = try MessageLayout(decoding: body)
+        (payload, isJSON, isRemoval) = (body[layout.payload], layout.isJSON, layout.isRemoval)
+        (timeToLive, change) = (layout.timeToLive, layout.change)
+        tags = layout.tags.isEmpty ? [] : body[layout.tags]
+        if let range = layout.key { key = Array(body[range]) }
+        if !layout.origin.isEmpty { origin = try Array(body[layout.origin]).decoded(MessageOrigin.init(from:)) }
+        guard layout.hasSender else { return }
+        sender = Sender(
+            user: body[layout.user],
+            client: body[layout.client],
+            info: body[layout.info],
+            roomInfo: body[layout.roomInfo]
+        )
     }
 
     /// The range of the key within an encoded body, or nil if it has none.
