@@ -33,23 +33,31 @@ package struct PrefixIndex: Equatable, Sendable {
 
     /// Returns the position of the longest matching prefix in the list that the index was made from.
     package func longestMatch(of name: ArraySlice<UInt8>) -> Int? {
-        var node = nodes[0]
-        var match = node.match
-        for byte in name {
-            guard let next = child(of: node, byte) else { break }
-            node = next
-            if node.match >= 0 { match = node.match }
-        }
+        // Most nodes have only the default namespace.
+        guard nodes.count > 1 else { return nodes[0].match < 0 ? nil : Int(nodes[0].match) }
+        let match = name.withUnsafeBytes { name in nodes.withUnsafeBufferPointer { PrefixIndex.walk(name, in: $0) } }
         return match < 0 ? nil : Int(match)
     }
 
-    private func child(of parent: Node, _ byte: UInt8) -> Node? {
+    private static func walk(_ name: UnsafeRawBufferPointer, in nodes: UnsafeBufferPointer<Node>) -> Int32 {
+        var node = nodes[0]
+        var match = node.match
+        for index in 0..<name.count {
+            guard let next = child(of: node, name[index], in: nodes) else { break }
+            node = next
+            if node.match >= 0 { match = node.match }
+        }
+        return match
+    }
+
+    @inline(__always)
+    private static func child(of parent: Node, _ byte: UInt8, in nodes: UnsafeBufferPointer<Node>) -> Node? {
         var (low, high) = (Int(parent.children.lowerBound), Int(parent.children.upperBound))
         while low < high {
-            let middle = (low + high) / 2
+            let middle = (low &+ high) >> 1
             let node = nodes[middle]
             if node.byte == byte { return node }
-            if node.byte < byte { low = middle + 1 } else { high = middle }
+            if node.byte < byte { low = middle &+ 1 } else { high = middle }
         }
         return nil
     }

@@ -75,7 +75,7 @@ package struct AccessExplanation: Equatable, Sendable {
                 return .denied("auth.stage", "it is \"upgrade\", so clients without a token cannot connect")
             }
         case .backend:
-            identity.isBackend = !configuration.allAPIKeys.isEmpty
+            identity = Identity(isBackend: !configuration.allAPIKeys.isEmpty)
             if !identity.isBackend { notes.append("auth.api_key is not set here, so a backend is a guest") }
         case .user(let name, let roles) where auth.knowsUsers: identity = Identity(provenUser: name, roles: roles)
         case .user(let name, _):

@@ -33,8 +33,8 @@ struct ConfiguredAccess {
                 knowsUsers: configuration.auth.knowsUsers,
                 deniesByDefault: configuration.auth.closesRooms
             )
-        let client = action == .publish && identity.details[name]?.mayPublish == true ? identity.asPublisher : identity
-        return describe(Access.explain(client, action, name, under: rules), action, namespace)
+        let isGranted = action == .publish && identity.details[name]?.mayPublish == true
+        return describe(Access.explain(identity, action, name, under: rules, isGranted: isGranted), action, namespace)
     }
 
     private func describe(

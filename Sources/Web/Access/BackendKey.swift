@@ -17,14 +17,25 @@ package final class BackendKey: Equatable, Sendable {
 
     /// Compares in constant time, so that the duration does not reveal where the keys differ.
     package func matches(_ given: ArraySlice<UInt8>) -> Bool {
-        var difference: UInt8 = given.count == secret.count ? 0 : 1
-        for (index, byte) in given.enumerated() { difference |= byte ^ secret[index % secret.count] }
-        return difference == 0
+        given.withUnsafeBytes { given in
+            secret.withUnsafeBytes { secret in
+                // A key of another length takes as long as a wrong one.
+                let other = given.count == secret.count ? secret : given
+                var difference: UInt8 = given.count == secret.count ? 0 : 1
+                for index in 0..<given.count { difference |= given[index] ^ other[index] }
+                return difference == 0
+            }
+        }
     }
 
     /// Whether the key may be used in a room. Nil stands for a call that is not confined to one room.
-    package func covers(_ room: RoomName?) -> Bool {
-        prefixes.isEmpty || prefixes.contains { room?.bytes.starts(with: $0) == true }
+    @inline(__always)
+    package func covers(_ room: RoomName?) -> Bool { prefixes.isEmpty || room.map(hasPrefix) ?? false }
+
+    private func hasPrefix(of room: RoomName) -> Bool {
+        room.bytes.withUnsafeBytes { name in
+            prefixes.contains { $0.withUnsafeBytes { name.agrees(with: $0, inFirst: $0.count) } }
+        }
     }
 
     /// Whether a request with this key would still reach `room`, after a reload has left the node with `keys`.

@@ -1,98 +1,126 @@
 import Primitives
 import Rooms
 
-/// The client behind a request, whatever its protocol.
+/// The client behind a request, whatever its protocol. Copies share the credentials.
 package struct Identity: Equatable, Sendable {
-    /// What anonymous clients do not have.
-    private struct Credentials: Equatable, Sendable, SparseValue {
-        var key: BackendKey?
-        var isBackend = false
-        var isAuthenticated = false
-        var isVouchedFor = false
-        var roles: [String] = []
+    /// What a token or a backend has said about a client.
+    private struct Credentials: Equatable, Sendable {
+        var roles = RoleSet()
         var grants = RoomGrants()
         var details: [RoomName: RoomDetails] = [:]
         var info: [UInt8] = []
         var meta: [UInt8] = []
         var end: Timestamp?
         var issued: Timestamp?
-
-        static var blank: Credentials { Credentials() }
-        var isBlank: Bool { !isAuthenticated && !isBackend && self == .blank }
+        var isAuthenticated = false
+        var isVouchedFor = false
     }
 
-    @Sparse private var credentials: Credentials
+    /// It is copied before it is changed, if it is shared.
+    private final class Box: Equatable, @unchecked Sendable {
+        var value: Credentials
+
+        init(_ value: Credentials) { self.value = value }
+
+        static func == (one: Box, other: Box) -> Bool { one.value == other.value }
+    }
+
+    /// It takes one word, and only a client with credentials needs an allocation.
+    private enum Proof: Equatable {
+        case nothing
+        case backend
+        case key(BackendKey)
+        case client(Box)
+    }
+
+    private var proof = Proof.nothing
     /// Empty for an anonymous client.
     package var user: [UInt8]
     /// The client's IP address, for the audit log. Empty if there is none.
     package var address = ""
 
+    @inline(__always) private var credentials: Box? { if case .client(let box) = proof { box } else { nil } }
+
     /// A backend that knows the key of the server API.
     package var isBackend: Bool {
-        get { $credentials?.isBackend ?? false }
-        set { credentials.isBackend = newValue }
+        switch proof {
+        case .backend, .key: true
+        case .nothing, .client: false
+        }
     }
     /// The API key of a backend, which may limit it.
-    package var key: BackendKey? { $credentials?.key }
+    package var key: BackendKey? { if case .key(let key) = proof { key } else { nil } }
     /// The identity is verified by a token. Otherwise `user` is only the client's own claim, and its single role is
     /// `anonymous`. The same applies to clients that a backend admits as guests.
-    package var isAuthenticated: Bool { $credentials?.isAuthenticated ?? false }
+    package var isAuthenticated: Bool { credentials?.value.isAuthenticated ?? false }
     /// `user` is more than the client's own claim, so revocations apply to it.
-    package var hasProvenName: Bool { $credentials.map { $0.isAuthenticated || $0.isVouchedFor } ?? false }
-    package var roles: [String] { $credentials?.roles ?? [] }
+    package var hasProvenName: Bool { isAuthenticated || credentials?.value.isVouchedFor == true }
+    package var roles: [String] { credentials?.value.roles.names ?? [] }
     /// The rooms that the client is subscribed to on connect, in addition to those that every client gets.
-    package var rooms: [RoomName] { $credentials?.grants.rooms ?? [] }
+    package var rooms: [RoomName] { credentials?.value.grants.rooms ?? [] }
     /// The client's per-room data and permissions.
-    package var details: [RoomName: RoomDetails] { $credentials?.details ?? [:] }
+    package var details: [RoomName: RoomDetails] { credentials?.value.details ?? [:] }
     /// When the client needs a new token, in milliseconds since 1970. Nil: never.
-    package var end: Timestamp? { $credentials?.end }
+    package var end: Timestamp? { credentials?.value.end }
     /// Metadata that other clients see next to the user's name: JSON, or empty.
-    package var info: [UInt8] { $credentials?.info ?? [] }
+    package var info: [UInt8] { credentials?.value.info ?? [] }
     /// JSON that only the backend's hooks see. May be empty.
-    package var meta: [UInt8] { $credentials?.meta ?? [] }
+    package var meta: [UInt8] { credentials?.value.meta ?? [] }
     /// When the client's credentials were issued. Nil if unknown.
-    package var issued: Timestamp? { $credentials?.issued }
+    package var issued: Timestamp? { credentials?.value.issued }
 
     package init(user: [UInt8] = [], isBackend: Bool = false) {
         self.user = user
-        if isBackend { credentials.isBackend = true }
+        if isBackend { proof = .backend }
     }
 
     /// A backend with this key, or an anonymous client.
     package init(key: BackendKey?) {
-        self.init(isBackend: key != nil)
-        credentials.key = key
+        user = []
+        if let key { proof = .key(key) }
     }
 
     package init(_ claims: TokenClaims) {
-        self.init(user: claims.user)
-        credentials = Credentials(
-            isAuthenticated: !claims.isGuest,
-            roles: claims.roles,
+        user = claims.user
+        let credentials = Credentials(
+            roles: RoleSet(claims.roles),
             grants: RoomGrants(rooms: claims.rooms, permissions: claims.permissions),
             details: claims.details,
             info: claims.info,
             meta: claims.meta,
             end: claims.end,
-            issued: claims.issued
+            issued: claims.issued,
+            isAuthenticated: !claims.isGuest
         )
+        if !claims.isGuest || credentials != Credentials() { proof = .client(Box(credentials)) }
+    }
+
+    /// A backend has no credentials but its key, and stays as it is.
+    private mutating func changeCredentials(_ change: (inout Credentials) -> Void) {
+        guard !isBackend else { return }
+        var box = credentials ?? Box(Credentials())
+        proof = .nothing
+        if !isKnownUniquelyReferenced(&box) { box = Box(box.value) }
+        change(&box.value)
+        if box.value.isAuthenticated || box.value != Credentials() { proof = .client(box) }
     }
 
     /// Gives a guest the name that a backend has signed for it. Its permissions stay those of a guest.
     package mutating func vouch(for name: [UInt8], since issued: Timestamp) {
         user = name
-        credentials.isVouchedFor = true
-        credentials.issued = issued
+        changeCredentials { ($0.isVouchedFor, $0.issued) = (true, issued) }
     }
 
     /// Applies the result of the refresh hook. What it leaves out stays as it is.
     package mutating func refresh(by result: HookResult) {
-        credentials.end = result.end
-        if !result.details.info.isEmpty { credentials.info = result.details.info }
-        if !result.meta.isEmpty { credentials.meta = result.meta }
-        if let roles = result.roles { credentials.roles = roles }
-        if let permissions = result.permissions {
-            credentials.grants = RoomGrants(rooms: rooms, permissions: permissions)
+        changeCredentials { credentials in
+            credentials.end = result.end
+            if !result.details.info.isEmpty { credentials.info = result.details.info }
+            if !result.meta.isEmpty { credentials.meta = result.meta }
+            if let roles = result.roles { credentials.roles = RoleSet(roles) }
+            if let permissions = result.permissions {
+                credentials.grants = RoomGrants(rooms: credentials.grants.rooms, permissions: permissions)
+            }
         }
     }
 
@@ -100,20 +128,16 @@ package struct Identity: Equatable, Sendable {
     package var logName: String { user.isEmpty ? address : "\(address), user \(String(decoding: user, as: UTF8.self))" }
 
     package mutating func forgetData(of room: RoomName) {
-        if details[room]?.data.isEmpty == false { credentials.details[room]?.data = [] }
-    }
-
-    /// The same client with permission to publish anywhere. Use it only for a single decision about a room whose
-    /// subscription token grants that permission.
-    package var asPublisher: Identity {
-        var widened = self
-        let anywhere = RoomPermission(pattern: Glob(Array("*".utf8)), actions: [.publish])
-        widened.credentials.grants = RoomGrants(permissions: [anywhere])
-        return widened
+        if details[room]?.data.isEmpty == false { changeCredentials { $0.details[room]?.data = [] } }
     }
 
     /// The room that only this user may read. Nil for an anonymous client.
     package var personalRoom: RoomName? { user.isEmpty ? nil : RoomName([RoomName.ownerSeparator] + user) }
+
+    /// Whether the room is `personalRoom`.
+    func owns(_ room: RoomName) -> Bool {
+        !user.isEmpty && room.bytes.first == RoomName.ownerSeparator && room.bytes.dropFirst().elementsEqual(user)
+    }
 
     /// The client is not an authenticated user: it has no token, or one without a subject. It has the permissions of
     /// anonymous clients, plus those from the roles and rooms in its token.
@@ -126,11 +150,14 @@ package struct Identity: Equatable, Sendable {
 
     /// Whether the token itself names the room.
     func hasPermission(to action: Action, in room: RoomName) -> Bool {
-        $credentials?.grants.allows(action, in: room) ?? false
+        guard let credentials, !credentials.value.grants.isEmpty else { return false }
+        return credentials.value.grants.allows(action, in: room)
     }
+
+    func hasRole(among listed: RoleSet) -> Bool { credentials.map { listed.intersects($0.value.roles) } ?? false }
 }
 
-package enum Action: Sendable {
+package enum Action: UInt8, Sendable {
     /// Subscribing, reading history, and keeping a cursor.
     case read
     case publish

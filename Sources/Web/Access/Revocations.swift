@@ -14,6 +14,8 @@ package struct Revocations: Sendable {
         self.now = now
     }
 
+    package var isEmpty: Bool { table.count == 0 }
+
     /// The user's tokens that were issued up to this time, in milliseconds since 1970, are revoked.
     private func time(of user: [UInt8]) -> Timestamp? { table[user].flatMap { $0.until > now ? $0.since : nil } }
 

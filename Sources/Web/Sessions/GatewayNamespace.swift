@@ -54,19 +54,18 @@ package struct GatewayNamespace: Sendable, Equatable {
 
     /// - Parameter deniesByDefault: empty lists of roles allow nobody instead.
     package func accessRules(knowsUsers: Bool, deniesByDefault: Bool) -> AccessRules {
-        var rules = AccessRules(
+        AccessRules(
             anonymousSubscribe: anonymousSubscribe,
             anonymousPublish: anonymousPublish,
             subscribeRoles: subscribeRoles,
             publishRoles: publishRoles,
             sharedCursorRoles: sharedCursorRoles,
             knowsUsers: knowsUsers,
-            deniesByDefault: deniesByDefault
+            deniesByDefault: deniesByDefault,
+            privatePrefixes: privatePrefixes,
+            hasSubscribeHook: hooks.subscribe != nil,
+            hasPublishHook: hooks.publish != nil
         )
-        if !privatePrefixes.isEmpty { rules.privatePrefixes = PrefixIndex(privatePrefixes) }
-        rules.hasSubscribeHook = hooks.subscribe != nil
-        rules.hasPublishHook = hooks.publish != nil
-        return rules
     }
 }
 

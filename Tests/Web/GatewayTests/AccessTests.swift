@@ -7,6 +7,42 @@ import Testing
 
 @Suite(.serialized, .ownThread)
 struct AccessTests {
+    @Test("a token's pattern allows exactly what its glob matches, among few patterns or many", arguments: [0, 20])
+    func patterns(others: Int) {
+        let patterns = [
+            "$t:42:chat:*", "$t:42:chat", "$t:4?:chat:a", "$t:[45]*a", #"$t\*"#, "*", "$*", "$t:42:chat:*a",
+        ]
+        let rooms = ["$t:42:chat:a", "$t:42:chat:", "$t:42:chat", "$t:43:chat:a", "$u:42:chat:a", "$t*", "$t", "$"]
+        for pattern in patterns {
+            var claims = TokenClaims()
+            claims.permissions = ([pattern] + (0..<others).map { "other\($0)" }).map {
+                RoomPermission(pattern: Glob(Array($0.utf8)), actions: [.publish])
+            }
+            for room in rooms {
+                let refusals = [Action.publish, .read].map {
+                    Access.decide(Identity(claims), $0, RoomName(room), under: .tokensOnly)
+                }
+                let matches = Glob(Array(pattern.utf8)).matches(Array(room.utf8))
+                #expect(refusals == [matches ? nil : .privateRoom, .privateRoom], "\(pattern) \(room)")
+            }
+        }
+    }
+
+    @Test("roles match as strings do, and a refresh leaves the copies of an identity as they were")
+    func refreshedRoles() {
+        var claims = TokenClaims()
+        (claims.user, claims.roles) = ([97], (0..<200).map { "role\($0)" })
+        let first = Identity(claims)
+        var (second, result) = (first, HookResult())
+        result.roles = ["caf\u{e9}", "\u{212a}"]
+        second.refresh(by: result)
+        let allowed = ["role7", "role200", "cafe\u{301}", "K", "k"].map { role in
+            let rules = AccessRules(publishRoles: [role])
+            return [first, second].map { Access.decide($0, .publish, RoomName("a"), under: rules) == nil }
+        }
+        #expect(allowed == [[true, false], [false, false], [false, true], [false, true], [false, false]])
+    }
+
     @Test("only its user reads a personal room, namespace rules apply to all clients, and backends are exempt")
     func decide() {
         let open = AccessRules()

@@ -105,21 +105,21 @@ final class AccessPolicy {
     }
 
     func isKeyed(_ room: RoomName) -> Bool {
-        isOwn(room) || context.namespaces[context.namespaces.row(of: room)].isKeyed
-    }
-
-    /// Whether only the nodes write to the room.
-    func isOwn(_ room: RoomName) -> Bool {
-        context.configuration.ownRooms.contains(room) || context.configuration.deadLetterRooms.contains(room)
+        context.namespaces.isReserved(room) || context.namespaces[context.namespaces.row(of: room)].isKeyed
     }
 
     // MARK: Authors
 
     /// The author of a publish. It is only needed for state that is kept per user: deduplication and the room limit.
     /// Otherwise it is `.unknown`, which costs nothing.
-    func author(_ identity: Identity, of request: PublishRequest? = nil) -> Author {
-        let isDeduplicated = request?.producer != nil || request?.idempotencyKey.isEmpty == false
-        return isDeduplicated || roomLimits(of: identity).rooms > 0 ? knownAuthor(identity) : .unknown
+    func author(_ identity: Identity, of request: borrowing PublishRequest) -> Author {
+        let isDeduplicated = request.producer != nil || !request.idempotencyKey.isEmpty
+        return isDeduplicated ? knownAuthor(identity) : author(identity)
+    }
+
+    /// The same for a command that is not deduplicated.
+    func author(_ identity: Identity) -> Author {
+        roomLimits(of: identity).rooms > 0 ? knownAuthor(identity) : .unknown
     }
 
     /// The author of a command whose user always matters.

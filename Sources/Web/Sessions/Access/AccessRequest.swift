@@ -39,6 +39,8 @@ struct AccessRequest {
     var grant: RoomGrant.Source?
     /// How many rooms of its kind the connection has already. Nil unless the request adds another, near the limit.
     var heldRooms: Int?
+    /// The client's subscription lets it publish to the room, whatever the namespace says.
+    var mayPublish = false
     /// The credentials of a session can be refreshed, so `SessionExpiry` decides when they end.
     var isFromSession = false
     /// Nil unless a publish changes an earlier message.
@@ -48,13 +50,15 @@ struct AccessRequest {
     var isAuditedLater = false
     var progress = RoomGate.Progress()
 
+    @inline(__always)
     init(_ identity: Identity, _ operation: Operation, in room: RoomName) {
         self.identity = identity
         self.operation = operation
         self.room = room
     }
 
-    init(_ identity: Identity, publishing request: PublishRequest) {
+    @inline(__always)
+    init(_ identity: Identity, publishing request: borrowing PublishRequest) {
         let operation = Operation.publish(count: 1, largest: request.data.count, isKeyed: request.key != nil)
         self.init(identity, operation, in: RoomName(request.channel))
         change = request.target?.kind

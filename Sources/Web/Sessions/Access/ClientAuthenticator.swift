@@ -88,7 +88,7 @@ final class ClientAuthenticator {
     }
 
     func isRevoked(_ identity: Identity) -> Bool {
-        identity.hasProvenName && revocations.cover(identity.user, since: identity.issued)
+        !revocations.isEmpty && identity.hasProvenName && revocations.cover(identity.user, since: identity.issued)
     }
 
     /// Has an external authorizer identify a client. `done` is called once, asynchronously.

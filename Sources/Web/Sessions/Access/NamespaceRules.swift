@@ -52,6 +52,8 @@ final class NamespaceIndex {
     private let defaults: (knowsUsers: Bool, deniesByDefault: Bool)
     /// The keyed rooms with the dead letters of webhooks.
     let deadLetterRooms: Set<RoomName>
+    /// The keyed rooms that only nodes write to, including `deadLetterRooms`.
+    private let reservedRooms: Set<RoomName>
     let haveHooks: Bool
     /// True if the rooms of some namespace have members.
     let haveMembers: Bool
@@ -93,6 +95,7 @@ final class NamespaceIndex {
         self.defaults = defaults
         index = PrefixIndex(rows.map(\.settings.prefix))
         deadLetterRooms = configuration.deadLetterRooms
+        reservedRooms = configuration.ownRooms.union(deadLetterRooms)
         haveHooks = rows.contains { $0.settings.hooks != RoomHooks() }
         haveMembers = rows.contains { $0.presence.hasMembers }
         coalesceAny = rows.contains { $0.settings.table?.coalesces == true }
@@ -114,10 +117,20 @@ final class NamespaceIndex {
     /// Returns the row of the namespace with the longest matching prefix.
     func row(of room: RoomName) -> Int32 { Int32(index.longestMatch(of: room.bytes) ?? 0) }
 
+    /// Whether only the nodes write to the room.
+    func isReserved(_ room: RoomName) -> Bool { !reservedRooms.isEmpty && reservedRooms.contains(room) }
+
     /// Returns why the identity's own permissions do not allow an action, or nil if they do.
     func decide(_ action: Action, in room: RoomName, by identity: Identity) -> PolicyRefusal? {
+        decide(action, in: room, under: self[row(of: room)], by: identity)
+    }
+
+    /// The same, for a caller that has looked up the room's namespace.
+    func decide(_ action: Action, in room: RoomName, under rules: NamespaceRules, by identity: Identity)
+        -> PolicyRefusal?
+    {
         // Dead letters originate in a room with different rules, so no namespace grants access to them.
-        let access = deadLetterRooms.contains(room) ? .tokensOnly : self[row(of: room)].access
-        return Access.decide(identity, action, room, under: access)
+        let hasDeadLetters = !deadLetterRooms.isEmpty && deadLetterRooms.contains(room)
+        return Access.decide(identity, action, room, under: hasDeadLetters ? .tokensOnly : rules.access)
     }
 }

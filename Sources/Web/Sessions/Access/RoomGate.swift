@@ -98,18 +98,19 @@ final class RoomGate {
     }
 
     /// Returns whether a hook has yet to agree. Each refusal is counted and recorded where it is made.
-    @inline(__always)
     private func decide(_ request: AccessRequest, isFinal: Bool, _ allowance: inout PublishAllowance)
         throws(RoomRefusal) -> Bool
     {
-        let namespace = context.namespaces.row(of: request.room)
+        let namespaces = context.namespaces
+        let row = namespaces.row(of: request.room)
+        let rules = namespaces[row]
         try checkCredentials(of: request)
-        let needsHook = try checkPermission(of: request, namespace, mayAskHook: !isFinal)
-        try checkRoom(of: request, namespace)
-        if !request.progress.isPaid { try chargeRates(for: request, namespace, &allowance) }
+        let needsHook = try checkPermission(of: request, namespaces, rules, mayAskHook: !isFinal)
+        try checkRoom(of: request, namespaces, rules)
+        if !request.progress.isPaid { try chargeRates(for: request, row, rules, &allowance) }
         guard isFinal else { return needsHook }
-        try chargeSubscription(for: request, namespace)
-        if context.namespaces[namespace].isAudited, !request.isAuditedLater { audit(request) }
+        try chargeSubscription(for: request, row)
+        if rules.isAudited, !request.isAuditedLater { audit(request) }
         return false
     }
 
@@ -128,14 +129,20 @@ final class RoomGate {
     }
 
     /// Returns whether the permission depends on a hook.
-    private func checkPermission(of request: AccessRequest, _ namespace: Int32, mayAskHook: Bool) throws(RoomRefusal)
-        -> Bool
-    {
+    private func checkPermission(
+        of request: AccessRequest,
+        _ namespaces: NamespaceIndex,
+        _ rules: NamespaceRules,
+        mayAskHook: Bool
+    ) throws(RoomRefusal) -> Bool {
+        func refusal(of action: Action) -> PolicyRefusal? {
+            namespaces.decide(action, in: request.room, under: rules, by: request.identity)
+        }
         var reason: PolicyRefusal?
         switch request.operation {
         case .subscribe, .read, .presence:
             guard request.grant != .token else { return false }
-            reason = policy.decide(request.operation.action, in: request.room, by: request.identity)
+            reason = refusal(of: request.operation.action)
             if reason == .hook, request.grant == .hook { return false }
         case .publish(let count, _, _):
             // Without a session, no user could own the message.
@@ -146,7 +153,8 @@ final class RoomGate {
                 request.identity,
                 .publish,
                 request.room,
-                under: context.namespaces[namespace].access
+                under: rules.access,
+                isGranted: request.mayPublish
             )
             // The publish hook can only judge messages, so its rooms leave other writes to backends.
             if reason == .hook, count == 0 { throw record(.hook, of: request) }
@@ -154,15 +162,9 @@ final class RoomGate {
         // The broker only takes it from a member of the room.
         case .describeMember: break
         // A client that may only read must not see messages before they are due.
-        case .listScheduled:
-            reason =
-                policy.decide(.publish, in: request.room, by: request.identity)
-                ?? policy.decide(.read, in: request.room, by: request.identity)
-        case .unschedule: reason = policy.decide(.publish, in: request.room, by: request.identity)
-        case .manage:
-            reason =
-                request.identity.isBackend
-                ? policy.decide(.publish, in: request.room, by: request.identity) : .backendOnly
+        case .listScheduled: reason = refusal(of: .publish) ?? refusal(of: .read)
+        case .unschedule: reason = refusal(of: .publish)
+        case .manage: reason = request.identity.isBackend ? refusal(of: .publish) : .backendOnly
         }
         guard let reason else { return false }
         guard reason == .hook, mayAskHook else { throw record(reason, of: request) }
@@ -170,18 +172,20 @@ final class RoomGate {
     }
 
     /// Checks that the room can serve the request.
-    private func checkRoom(of request: AccessRequest, _ namespace: Int32) throws(RoomRefusal) {
+    private func checkRoom(of request: AccessRequest, _ namespaces: NamespaceIndex, _ rules: NamespaceRules)
+        throws(RoomRefusal)
+    {
         switch request.operation {
         case .publish(_, let largest, let isKeyed):
-            guard !policy.isOwn(request.room) else { throw record(.reservedRoom, of: request) }
-            guard isKeyed == context.namespaces[namespace].isKeyed else {
+            guard !namespaces.isReserved(request.room) else { throw record(.reservedRoom, of: request) }
+            guard isKeyed == rules.isKeyed else {
                 let error = isKeyed ? ClientError.notKeyed : RequestError.keyed.clientError
                 context.diagnostics.refused(request.identity, in: request.room, "publish: \(error.message)")
                 throw RoomRefusal(error, .badRequest)
             }
-            try checkSize(largest, of: request, namespace)
+            try checkSize(largest, of: request, rules)
         case .presence:
-            guard !context.namespaces[namespace].presence.answers,
+            guard !rules.presence.answers,
                 !context.pusherApps.hasChannel(request.room, where: { $0.hasPresence(in: request.room) })
             else { return }
             let reason = "the room has no presence: its namespace needs presence = true, which Redis mode does not have"
@@ -190,22 +194,25 @@ final class RoomGate {
         }
     }
 
-    private func checkSize(_ bytes: Int, of request: AccessRequest, _ namespace: Int32) throws(RoomRefusal) {
-        let limit = context.namespaces[namespace].maxMessageSize
+    private func checkSize(_ bytes: Int, of request: AccessRequest, _ rules: NamespaceRules) throws(RoomRefusal) {
+        let limit = rules.maxMessageSize
         guard bytes > limit else { return }
         policy.deny(.publish, request.room, to: request.identity, because: .messageSize)
         let reason = "message too large: \(bytes) bytes, the limit of this room is \(limit)"
         throw RoomRefusal(ClientError(code: 107, message: reason), .contentTooLarge)
     }
 
-    private func chargeRates(for request: AccessRequest, _ namespace: Int32, _ allowance: inout PublishAllowance)
-        throws(RoomRefusal)
-    {
+    private func chargeRates(
+        for request: AccessRequest,
+        _ namespace: Int32,
+        _ rules: NamespaceRules,
+        _ allowance: inout PublishAllowance
+    ) throws(RoomRefusal) {
         switch request.operation {
         case .publish(let count, let largest, _):
-            try rates.charge(max(1, count), for: request, namespace, &allowance)
+            try rates.charge(max(1, count), for: request, namespace, rules, &allowance)
             try rates.shedLoad(max(1, count), ofBytes: largest, for: request, &allowance)
-        case .describeMember: try rates.charge(1, for: request, namespace, &allowance)
+        case .describeMember: try rates.charge(1, for: request, namespace, rules, &allowance)
         case .subscribe, .read, .presence, .listScheduled, .unschedule, .manage: break
         }
     }
@@ -226,11 +233,12 @@ final class RoomGate {
 
     /// Refuses a client's message that looks like a change, in any room: `/ws` does not say where a payload is from.
     @inline(__always)
-    func refuseImitation(of message: PublishRequest, by identity: Identity) throws(RoomRefusal) {
-        guard context.namespaces.haveEdits, !identity.isBackend,
-            MessageBody.imitatesChange(tags: message.tags, payload: message.data)
-                || OutgoingChange.hasDetails(in: message.tags)
-        else { return }
+    func refuseImitation(of message: borrowing PublishRequest, by identity: Identity) throws(RoomRefusal) {
+        guard context.namespaces.haveEdits, !identity.isBackend else { return }
+        let (tags, payload) = (message.tags, message.data)
+        guard MessageBody.imitatesChange(tags: tags, payload: payload) || OutgoingChange.hasDetails(in: tags) else {
+            return
+        }
         let error = ChangeRefusal.imitation.clientError()
         context.diagnostics.refused(identity, in: RoomName(message.channel), "publish: \(error.message)")
         throw RoomRefusal(error, .badRequest)
@@ -344,7 +352,7 @@ final class RoomGate {
         let result = try accepted(answer, to: request)
         var (message, request) = (message, request)
         if let data = result.data {
-            try checkSize(data.count, of: request, context.namespaces.row(of: request.room))
+            try checkSize(data.count, of: request, context.namespaces[context.namespaces.row(of: request.room)])
             (message.data, message.isBinary) = (data[...], !data.withUnsafeBytes(PayloadForm.isJSON))
         }
         let isChange = message.target != nil

@@ -160,7 +160,8 @@ struct SessionGate {
                     guard !session.hasEnded else { return }
                     do throws(RoomRefusal) {
                         var reviewed = try result.get()
-                        reviewed.request.identity = publisher(in: reviewed.request.room)
+                        reviewed.request.identity = session.identity
+                        reviewed.request.mayPublish = mayPublish(in: reviewed.request.room)
                         answer(.success((reviewed.message, try edge.gate.admit(reviewed.request))))
                     } catch {
                         answer(.failure(error))
@@ -172,7 +173,7 @@ struct SessionGate {
         }
     }
 
-    func admit(publishing message: PublishRequest) throws(RoomRefusal) -> RoomPass {
+    func admit(publishing message: borrowing PublishRequest) throws(RoomRefusal) -> RoomPass {
         try edge.gate.refuseImitation(of: message, by: session.identity)
         var allowance = borrowAllowance()
         defer { restore(allowance) }
@@ -180,8 +181,9 @@ struct SessionGate {
     }
 
     @inline(__always)
-    private func request(publishing message: PublishRequest) -> AccessRequest {
-        var request = AccessRequest(publisher(in: RoomName(message.channel)), publishing: message)
+    private func request(publishing message: borrowing PublishRequest) -> AccessRequest {
+        var request = AccessRequest(session.identity, publishing: message)
+        request.mayPublish = mayPublish(in: request.room)
         request.isFromSession = true
         return request
     }
@@ -197,9 +199,8 @@ struct SessionGate {
         session.row(of: RoomName(room)).map { session.memberships[$0].details.info } ?? []
     }
 
-    private func publisher(in room: RoomName) -> Identity {
-        let isGranted = session.row(of: room).map { session.memberships[$0].mayPublish } ?? false
-        return isGranted ? session.identity.asPublisher : session.identity
+    private func mayPublish(in room: RoomName) -> Bool {
+        session.row(of: room).map { session.memberships[$0].mayPublish } ?? false
     }
 
     /// Returns a copy of the allowance, so that the gate is free to use the session's state.
@@ -207,14 +208,14 @@ struct SessionGate {
     private func borrowAllowance() -> PublishAllowance {
         var allowance = session.extras.hasGateState ? session.extras.gate.allowance : PublishAllowance()
         allowance.isOfSession = true
-        allowance.admission = nil
+        (allowance.admission, allowance.hasGrown) = (nil, false)
         return allowance
     }
 
     @inline(__always)
     private func restore(_ allowance: PublishAllowance) {
         if let admission = allowance.admission { edge.throttle.apply(admission, to: session) }
-        if !allowance.isUnused { session.extras.gate.allowance = allowance }
+        if allowance.hasGrown { session.extras.gate.allowance = allowance }
     }
 
     /// A subscription token, the subscribe hook or the server API has admitted the client to the room.

@@ -17,11 +17,15 @@ struct PublishRates {
 
     /// Takes `count` tokens from each limit, from the narrowest to the widest. A limit gives all of them or none, so a
     /// refused request never uses up the quota of its tenant.
-    func charge(_ count: Int, for request: AccessRequest, _ namespace: Int32, _ allowance: inout PublishAllowance)
-        throws(RoomRefusal)
-    {
+    func charge(
+        _ count: Int,
+        for request: AccessRequest,
+        _ namespace: Int32,
+        _ rules: NamespaceRules,
+        _ allowance: inout PublishAllowance
+    ) throws(RoomRefusal) {
         if count > 1 { try checkBurst(of: count, in: request.room, namespace, by: request.identity) }
-        guard let reason = take(count, for: request.identity, namespace, &allowance) else { return }
+        guard let reason = take(count, for: request.identity, namespace, rules, &allowance) else { return }
         policy.deny(.publish, request.room, to: request.identity, because: reason)
         let text =
             switch reason {
@@ -35,12 +39,14 @@ struct PublishRates {
         throw RoomRefusal(error, .tooManyRequests)
     }
 
-    private func take(_ count: Int, for identity: Identity, _ namespace: Int32, _ allowance: inout PublishAllowance)
-        -> PolicyRefusal?
-    {
-        if let rate = context.namespaces.rate(namespace),
-            !allowance.take(count, rate, namespace: namespace, by: identity, now: context.now)
-        {
+    private func take(
+        _ count: Int,
+        for identity: Identity,
+        _ namespace: Int32,
+        _ rules: NamespaceRules,
+        _ allowance: inout PublishAllowance
+    ) -> PolicyRefusal? {
+        if let rate = rules.rate, !allowance.take(count, rate, namespace: namespace, by: identity, now: context.now) {
             return .publishRate
         }
         if let quota = context.limits.publishQuota, !identity.user.isEmpty,
@@ -48,16 +54,15 @@ struct PublishRates {
         {
             return .userRate
         }
-        if let quota = context.limits.addressQuota {
-            let isCritical = context.namespaces[namespace].isCritical
-            if !quota.takePublish(of: identity, count: count, isCritical: isCritical, at: context.now) {
-                return .addressRate
-            }
+        if let quota = context.limits.addressQuota,
+            !quota.takePublish(of: identity, count: count, isCritical: rules.isCritical, at: context.now)
+        {
+            return .addressRate
         }
         return context.configuration.clusterQuota?.publishRefusal(
             of: identity,
             count: count,
-            inNamespace: context.namespaces.prefix(namespace),
+            inNamespace: rules.settings.prefix,
             at: context.now
         )
     }

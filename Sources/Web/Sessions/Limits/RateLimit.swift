@@ -33,16 +33,33 @@ package protocol NodeBucket: Sendable {
 
 /// The buckets of one connection: one for each rate-limited namespace to which it has published. A proxy sends the
 /// requests of many clients over one HTTP connection, so there each client has its own.
+///
+/// Copies share the buckets that a session has so far, so a session's allowance can be used without writing it back.
 struct PublishAllowance {
+    private final class Bucket {
+        let namespace: Int32
+        var fullAt: UInt64 = 0
+        let next: Bucket?
+
+        init(namespace: Int32, before next: Bucket?) { (self.namespace, self.next) = (namespace, next) }
+    }
+
     /// A user, or a guest or backend at one address.
     private struct Owner: Hashable {
         let namespace: Int32
         let user: [UInt8]
         let address: String
         let key: String?
+
+        func _rawHashValue(seed: Int) -> Int {
+            // Backends' keys are few, so they need not tell hashes apart.
+            var address = address
+            let hash = user.withUnsafeBytes { QuickHash.key($0, seed: seed &+ Int(namespace)) }
+            return address.isEmpty ? hash : address.withUTF8 { QuickHash.key(UnsafeRawBufferPointer($0), seed: hash) }
+        }
     }
 
-    private var buckets: [(namespace: Int32, fullAt: UInt64)] = []
+    private var buckets: Bucket?
     private var bucketsByOwner: [Owner: UInt64]?
     /// With this many owners, the full buckets are removed.
     private var sweepAt: Int32 = 64
@@ -50,8 +67,10 @@ struct PublishAllowance {
     var admission: LoadShedder.Admission?
     /// False for HTTP requests, which the load shedder can reject but not slow down.
     var isOfSession = false
+    /// A session's bucket was added, which other copies do not have.
+    var hasGrown = false
 
-    var isUnused: Bool { buckets.isEmpty && bucketsByOwner == nil }
+    var isUnused: Bool { buckets == nil && bucketsByOwner == nil }
 
     mutating func take(_ count: Int, _ rate: RateLimit, namespace: Int32, by identity: Identity, now: Instant) -> Bool {
         func take(from fullAt: inout UInt64) -> Bool {
@@ -60,10 +79,11 @@ struct PublishAllowance {
             return rate.take(&fullAt, count: count, now: now)
         }
         if isOfSession {
-            var row = 0
-            while row < buckets.count, buckets[row].namespace != namespace { row += 1 }
-            if row == buckets.count { buckets.append((namespace, 0)) }
-            return take(from: &buckets[row].fullAt)
+            var known = buckets
+            while let other = known, other.namespace != namespace { known = other.next }
+            let bucket = known ?? Bucket(namespace: namespace, before: buckets)
+            if known == nil { (buckets, hasGrown) = (bucket, true) }
+            return take(from: &bucket.fullAt)
         }
         var owners = bucketsByOwner.take() ?? [:]
         defer { bucketsByOwner = owners }

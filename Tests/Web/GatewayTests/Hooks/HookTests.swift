@@ -117,11 +117,12 @@ struct HookTests {
             (ann, .read, "a", .hook), (ann, .presence, "a", .hook), (ann, .read, "given", nil),
             (ann, .read, "#ann", nil),
             (ann, .read, "a#bob", .personalRoom), (ann, .read, "$a", .privateRoom), (ann, .publish, "$a", .hook),
-            (ann.asPublisher, .publish, "a", .hook), (Identity(), .read, "a", .anonymousSubscribe),
+            (Identity(), .read, "a", .anonymousSubscribe),
             (Identity(isBackend: true), .publish, "a", nil),
         ]
         for denies in [false, true] {
             let rules = namespace.accessRules(knowsUsers: true, deniesByDefault: denies)
+            #expect(Access.decide(ann, .publish, RoomName("a"), under: rules, isGranted: true) == .hook)
             for (client, action, room, expected) in cases {
                 #expect(Access.decide(client, action, RoomName(room), under: rules) == expected, "\(action) \(room)")
             }
