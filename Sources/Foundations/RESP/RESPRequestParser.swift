@@ -139,13 +139,14 @@ package struct RESPRequestParser: Sendable {
         from start: Int,
         _ limit: Int
     ) -> (value: Int64?, next: Int)? {
-        // Nearly all numbers have one or two digits.
-        if start + 4 <= bytes.count, bytes[start] > 48, bytes[start] <= 57 {
-            let first = Int64(bytes[start] - 48)
-            if bytes[start + 1] == 13 { return (first, start + 3) }
-            let second = bytes[start + 1] &- 48
-            if second <= 9, bytes[start + 2] == 13 { return (first * 10 + Int64(second), start + 4) }
+        // Nearly all numbers are positive, and have a few digits.
+        var (value, position) = (Int64(0), start)
+        let stop = min(bytes.count - 2, start + min(9, limit - 1))
+        while position < stop, bytes[position] &- 48 <= 9 {
+            value = value &* 10 &+ Int64(bytes[position] &- 48)
+            position &+= 1
         }
+        if position > start, bytes[start] != 48, bytes[position] == 13 { return (value, position + 2) }
         guard let end = lineEnd(bytes, from: start, limit) else { return nil }
         return (Decimal.integer(bytes[start..<end]), end + 2)
     }

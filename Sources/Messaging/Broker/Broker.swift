@@ -625,8 +625,8 @@ extension Broker: RESPBroker {
         keys.unblock(token, ticket: ticket, keyPartition: keyPartition, error: error)
     }
 
-    package func publishCounted(_ token: RequestToken, room: RoomName, body: ArraySlice<UInt8>) -> Int? {
-        router.publishCounted(token, room: room, body: body)
+    package func publishCounted(_ token: RequestToken, _ message: PlainMessage) -> Int? {
+        router.publishCounted(token, message)
     }
 
     package func forwardsFromKeys(to room: RoomName) -> Bool {

@@ -468,13 +468,14 @@ package final class Hub {
     }
 
     /// Publishes a Redis client's message. Answered by `.received` with the number of subscribers that it was sent to.
-    package func publishCounted(_ token: RequestToken, room: RoomName, body: ArraySlice<UInt8>) {
-        observer?.willPublish(body, to: room, token, isAnswered: true)
+    package func publishCounted(_ token: RequestToken, _ message: PlainMessage) {
+        let room = message.room
+        observer?.willPublish(message.body, to: room, token, isAnswered: true)
         if let writeRefusal { return context.emit(.received(token, .failure(writeRefusal))) }
         let publishing = context.settings.namespaces.redisPublishing(in: room)
         guard publishing != .announce else {
             let partition = context.partition(of: room)
-            let body = policy(for: room).addingTimeToLive(to: body)
+            let body = policy(for: room).addingTimeToLive(to: message.body)
             router.send(
                 .announceCounted(hub: context.settings.shard, token, partition, room, body: body),
                 to: partition
@@ -484,10 +485,14 @@ package final class Hub {
         guard !context.settings.keyedRooms.contains(room) else {
             return context.emit(.received(token, .failure(.keyed)))
         }
-        let expires = context.settings.namespaces.messageTimeToLive(in: room) > 0
-        let body = expires ? policy(for: room).addingTimeToLive(to: body) : body
-        if publishing == .offer, router.hasPlainChannels { return offer(token, .publish, room: room, body: body) }
-        send(PlainPublish.encoded(room: room, body: body), to: room, token, isCounted: true)
+        var message = message
+        if context.settings.namespaces.messageTimeToLive(in: room) > 0 {
+            message = PlainMessage(room: room, body: policy(for: room).addingTimeToLive(to: message.body))
+        }
+        if publishing == .offer, router.hasPlainChannels {
+            return offer(token, .publish, room: room, body: message.body)
+        }
+        send(message.command, to: room, token, isCounted: true)
     }
 
     /// Whether the room's owner decides if a Redis client's message is stored.

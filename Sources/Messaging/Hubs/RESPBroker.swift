@@ -55,8 +55,8 @@ package protocol RESPBroker: AnyObject {
     // MARK: Channels
 
     /// Returns the number of subscribers in the cluster that the message was sent to, or nil if `.received` will
-    /// deliver the number later. `body` is an encoded `MessageBody`.
-    func publishCounted(_ token: RequestToken, room: RoomName, body: ArraySlice<UInt8>) -> Int?
+    /// deliver the number later.
+    func publishCounted(_ token: RequestToken, _ message: PlainMessage) -> Int?
     /// Whether a transaction may leave its PUBLISH to this room to the key partition (`KeyPublication.command`).
     func forwardsFromKeys(to room: RoomName) -> Bool
     /// Answered by `.subscribed` as soon as every later publish in the cluster counts this session and reaches it.

@@ -141,13 +141,9 @@ package struct MessageBody: Equatable, Sendable {
     }
 
     /// Encodes a body without options, directly from the payload's buffer.
-    package static func encoded(payload: UnsafeRawBufferPointer, isJSON: Bool) -> [UInt8] {
-        // `init(unsafeUninitializedCapacity:)` is not specialized, and looks up the array's type for each message.
-        var body: [UInt8] = []
-        body.reserveCapacity(payload.count + 1)
-        body.append(isJSON ? json : 0)
-        body.append(contentsOf: payload)
-        return body
+    static func encode(payload: UnsafeRawBufferPointer, isJSON: Bool, into writer: inout ByteWriter) {
+        writer.write(isJSON ? json : 0)
+        writer.writeRaw(payload)
     }
 
     package init(decoding body: ArraySlice<UInt8>) throws(DecodeError) {

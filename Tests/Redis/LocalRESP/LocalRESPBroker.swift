@@ -262,11 +262,11 @@ package final class LocalRESPBroker: RESPBroker, @unchecked Sendable {
 
     package func forwardsFromKeys(to room: RoomName) -> Bool { false }
 
-    package func publishCounted(_ token: RequestToken, room: RoomName, body: ArraySlice<UInt8>) -> Int? {
+    package func publishCounted(_ token: RequestToken, _ message: PlainMessage) -> Int? {
         if let failure {
             answer(.received(token, .failure(failure)))
         } else {
-            answer(.received(token, .success(publish(room, body))))
+            answer(.received(token, .success(publish(message.room, message.body))))
         }
         return nil
     }

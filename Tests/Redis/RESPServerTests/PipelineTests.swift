@@ -62,7 +62,7 @@ private struct Driver {
         } else if !offerAlone() {
             return false
         }
-        pipeline.launchPublish(CurrentCommand(row: Int(pipeline.nextRequest)), bytes: bytes, answer: nil, &budget)
+        pipeline.launchPublish(PendingPublish(row: Int(pipeline.nextRequest)), bytes: bytes, answer: nil, &budget)
         return true
     }
 

@@ -34,6 +34,8 @@ import Testing
     @Test("a plain publish is encoded like any other")
     func encoding() {
         let (room, body): (RoomName, ArraySlice<UInt8>) = (RoomName("room"), [0, 1, 2])
-        #expect(PlainPublish.encoded(room: room, body: body) == PublishCommand(room: room, body: body).encoded())
+        let message = PlainMessage(room: room, body: body)
+        #expect(message.command == PublishCommand(room: room, body: body).encoded())
+        #expect(message.room == room && message.body == body)
     }
 }

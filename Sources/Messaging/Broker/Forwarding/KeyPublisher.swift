@@ -152,7 +152,7 @@ struct KeyPublisher {
         for (position, (room, payload)) in messages.enumerated() {
             let body = KeyPublisher.body(of: payload)
             if keepsAll || last[routes[position]] == position {
-                context.hub.publishCounted(token, room: room, body: body)
+                context.hub.publishCounted(token, PlainMessage(room: room, body: body))
             } else {
                 context.hub.publish(.nobody, room: room, body: body)
             }

@@ -285,21 +285,23 @@ final class MessageRouter {
 
     /// Like `Hub.publish`, but counts the subscribers that the message is sent to. Returns the count if the room is
     /// owned here and nothing is queued before the message. Otherwise the count arrives as `.received`.
-    func publishCounted(_ token: RequestToken, room: RoomName, body: ArraySlice<UInt8>) -> Int? {
+    func publishCounted(_ token: RequestToken, _ message: PlainMessage) -> Int? {
+        let room = message.room
         // The shedder cannot pause Redis clients, so they must not use up the rates that only pause.
-        if context.hub.shedder.priority(of: room) == .low, context.hub.shedder.admit(room, bytes: body.count).isRejected
+        if context.hub.shedder.priority(of: room) == .low,
+            context.hub.shedder.admit(room, bytes: message.body.count).isRejected
         {
-            context.hub.observer?.willPublish(body, to: room, token, isAnswered: true)
+            context.hub.observer?.willPublish(message.body, to: room, token, isAnswered: true)
             context.hub.receive(.received(token, .failure(.shed)))
             return nil
         }
         if !context.agenda.hasMessages, !context.hub.hasRequests, !context.hub.stores(room), context.acceptsWrites,
             let owner = ownerHere(context.settings.hub.map.partition(of: room))
         {
-            context.hub.observer?.willPublish(body, to: room, token, isAnswered: false)
-            return owner.announce(room, body)
+            context.hub.observer?.willPublish(message.body, to: room, token, isAnswered: false)
+            return owner.announce(room, message.body)
         }
-        context.hub.publishCounted(token, room: room, body: body)
+        context.hub.publishCounted(token, message)
         return nil
     }
 }

@@ -1,5 +1,6 @@
 import FanOut
 import Primitives
+import RESP
 
 /// One connection's pending output, and the detection of slow clients.
 struct ClientOutput {
@@ -31,6 +32,13 @@ struct ClientOutput {
     mutating func append(_ more: [UInt8]) {
         // Copying a reply of many megabytes would stall the shard's other connections.
         if bytes.isEmpty, more.count > 64 << 10 { bytes = more } else { bytes.append(contentsOf: more) }
+    }
+
+    mutating func append(integer: Int) {
+        var writer = RESPWriter()
+        swap(&writer.bytes, &bytes)
+        writer.integer(integer)
+        swap(&writer.bytes, &bytes)
     }
 
     mutating func append(_ list: FrameList, of delivery: inout Delivery<PushFrame>) {

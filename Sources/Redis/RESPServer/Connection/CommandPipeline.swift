@@ -7,8 +7,6 @@ struct CurrentCommand {
     var row = 0
     var started = Instant.zero
     var arguments: [[UInt8]] = []
-    /// Replaces `arguments` for a publish outside of a transaction.
-    var excerpt: PublishExcerpt?
 }
 
 /// Tracks one connection's commands from input to reply: what is being batched, what is in flight, and what is being
@@ -59,7 +57,7 @@ struct CommandPipeline {
     private var writes = 0
     private var blocker: Blocker?
     private var rest: Batch?
-    private var publishes = Flight<CurrentCommand, Result<Int, RequestError>>()
+    private var publishes = Flight<PendingPublish, Result<Int, RequestError>>()
     private var bursts = PublishBursts()
 
     /// Long commands that have parts staged at a key partition.
@@ -422,7 +420,7 @@ struct CommandPipeline {
 
     /// Puts the publish with the request `nextRequest` in flight, because it or an earlier one has no answer yet.
     mutating func launchPublish(
-        _ command: CurrentCommand,
+        _ publish: consuming PendingPublish,
         bytes: Int,
         answer: Result<Int, RequestError>?,
         _ budget: inout FlightBudget
@@ -431,9 +429,9 @@ struct CommandPipeline {
         assert(isIdle || isPublishing, "the publish was admitted")
         let cost = bytes + CommandPipeline.publishOverhead
         lastRequest += 1
-        publishes.add(command, number: lastRequest, bytes: cost, answer: answer)
         // Several bursts fit into the window, so that a client that fills it keeps all stages busy.
-        if case nil = answer { bursts.add(lastRequest, longest: budget.publishes / 4, at: command.started) }
+        if case nil = answer { bursts.add(lastRequest, longest: budget.publishes / 4, at: publish.started) }
+        publishes.add(publish, number: lastRequest, bytes: cost, answer: answer)
         budget.spend(cost)
         stage = .publishes
     }
@@ -453,12 +451,12 @@ struct CommandPipeline {
     }
 
     /// Removes the oldest publish in flight if it has been answered, and does not wait for the rest of its burst.
-    mutating func nextPublish(_ budget: inout FlightBudget) -> (CurrentCommand, Result<Int, RequestError>)? {
-        guard !bursts.holds(nextRequest - UInt64(publishes.count)), let (command, answer, cost) = publishes.next()
+    mutating func nextPublish(_ budget: inout FlightBudget) -> (PendingPublish, Result<Int, RequestError>)? {
+        guard !bursts.holds(nextRequest - UInt64(publishes.count)), let (publish, answer, cost) = publishes.next()
         else { return nil }
         budget.refund(cost)
         if publishes.isEmpty { stage = .idle }
-        return (command, answer)
+        return (publish, answer)
     }
 
     // MARK: Commands that run alone

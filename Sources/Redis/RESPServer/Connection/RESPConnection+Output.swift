@@ -7,12 +7,23 @@ import RESP
 extension RESPConnection {
     /// Queues bytes for the end of the turn, after everything that is already queued.
     func emit(_ bytes: [UInt8]) {
-        guard isOpen, !bytes.isEmpty else { return }
+        if !bytes.isEmpty, beginOutput() { output.append(bytes) }
+    }
+
+    /// Returns false if the connection takes no more output.
+    private func beginOutput() -> Bool {
+        guard isOpen else { return false }
         // Messages that are already listed for this connection in this turn come first.
         let list = shard.delivery.take(session.slot)
         if !list.isEmpty { output.append(list, of: &shard.delivery) }
-        output.append(bytes)
         shard.delivery.mark(session.slot)
+        return true
+    }
+
+    /// Writes a command's whole reply, unless the client wants none.
+    func answer(integer: Int) {
+        if output.wantsReply, beginOutput() { output.append(integer: integer) }
+        output.passReply()
     }
 
     /// Writes the replies to some commands, unless the client wants none.

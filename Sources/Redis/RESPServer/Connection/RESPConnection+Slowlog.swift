@@ -13,10 +13,10 @@ extension RESPConnection {
     }
 
     func noteSlow(_ microseconds: UInt64, publish excerpt: PublishExcerpt) {
-        if isSlow(microseconds) { addSlow(microseconds, .publish(excerpt)) }
+        addSlow(microseconds, .publish(excerpt))
     }
 
-    private func isSlow(_ microseconds: UInt64) -> Bool {
+    func isSlow(_ microseconds: UInt64) -> Bool {
         let threshold = shard.settings.slowerThan
         return threshold >= 0 && microseconds >= UInt64(threshold)
     }

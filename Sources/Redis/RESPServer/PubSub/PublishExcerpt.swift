@@ -1,24 +1,24 @@
-/// What SLOWLOG would show of a publish in flight. It takes one allocation, because it is rarely needed.
+import Rooms
+
+/// What SLOWLOG shows of a publish. It does not keep a long message in memory.
 struct PublishExcerpt {
-    private static let limit = RESPConnection.shownBytes
+    private let name: CommandSpelling
+    private let channel: [UInt8]
+    /// The beginning of the payload, and its whole length.
+    private let payload: (start: [UInt8], length: Int)
 
-    /// The beginnings of the command's name, the channel and the payload.
-    private var bytes: [UInt8] = []
-    private let lengths: (name: Int, channel: Int, payload: Int)
-
-    init(name: UnsafeRawBufferPointer, channel: UnsafeRawBufferPointer, payload: UnsafeRawBufferPointer) {
-        lengths = (name.count, channel.count, payload.count)
-        bytes.reserveCapacity(name.count + min(channel.count, Self.limit) + min(payload.count, Self.limit))
-        bytes.append(contentsOf: name)
-        bytes.append(contentsOf: UnsafeRawBufferPointer(rebasing: channel.prefix(Self.limit)))
-        bytes.append(contentsOf: UnsafeRawBufferPointer(rebasing: payload.prefix(Self.limit)))
+    /// - Parameter body: an encoded `MessageBody`.
+    init(_ name: CommandSpelling, channel: [UInt8], body: ArraySlice<UInt8>) {
+        let whole = (try? MessageBody(decoding: body))?.payload ?? []
+        self.name = name
+        self.channel = channel
+        payload = (Array(whole.prefix(RESPConnection.shownBytes)), whole.count)
     }
 
     var arguments: [[UInt8]] {
-        var rest = bytes[...]
-        return [lengths.name, lengths.channel, lengths.payload].map { length in
-            defer { rest = rest.dropFirst(min(length, Self.limit)) }
-            return RESPConnection.shortened(rest, length: length)
-        }
+        [
+            name.bytes, RESPConnection.shortened(channel, length: channel.count),
+            RESPConnection.shortened(payload.start, length: payload.length),
+        ]
     }
 }

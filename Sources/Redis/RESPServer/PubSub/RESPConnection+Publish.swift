@@ -10,10 +10,11 @@ import Tracing
 extension RESPConnection {
     /// In a transaction, PUBLISH and SPUBLISH run one at a time, because their replies have fixed positions.
     func publishInTransaction(_ arguments: [[UInt8]], _ kind: RESPNode.ChannelKind) {
+        var publish = PendingPublish(row: currentCommand.row, started: currentCommand.started)
         let answer = arguments[1].withUnsafeBytes { name in
-            arguments[2].withUnsafeBytes { payload in offer(kind, name, payload) }
+            arguments[2].withUnsafeBytes { payload in offer(kind, name, payload, as: &publish) }
         }
-        guard let answer else { return expectAnswer(currentCommand, bytes: arguments[2].count) }
+        guard let answer else { return expectAnswer(publish, bytes: arguments[2].count) }
         write(answer)
     }
 
@@ -46,18 +47,13 @@ extension RESPConnection {
         guard pipeline.isPublishing ? pipeline.admitPublish(holdsMessages: output.isHolding, shard.budget) : settle()
         else { return false }
         noteTaken(command)
-        let answer = offer(
-            registry.rows[command.row].traits.contains(.sharded) ? .shard : .channel,
-            command[1],
-            command[2]
-        )
-        var taken = CurrentCommand(row: command.row, started: shard.now)
+        let kind: RESPNode.ChannelKind = registry.rows[command.row].traits.contains(.sharded) ? .shard : .channel
+        var publish = PendingPublish(row: command.row, started: shard.now, name: CommandSpelling(command[0]))
+        let answer = offer(kind, command[1], command[2], as: &publish)
         if let answer, !pipeline.isPublishing {
-            write(answer)
-            finishPublish(taken)
+            finish(publish, answer)
         } else {
-            taken.excerpt = PublishExcerpt(name: command[0], channel: command[1], payload: command[2])
-            expectAnswer(taken, bytes: command[2].count, answer)
+            expectAnswer(publish, bytes: command[2].count, answer)
         }
         return true
     }
@@ -66,31 +62,36 @@ extension RESPConnection {
     private func offer(
         _ kind: RESPNode.ChannelKind,
         _ name: UnsafeRawBufferPointer,
-        _ payload: UnsafeRawBufferPointer
+        _ payload: UnsafeRawBufferPointer,
+        as publish: inout PendingPublish
     ) -> Result<Int, RequestError>? {
         if listenerRole.kind == .sentinel { return .success(0) }
         guard isValid(channel: name) else { return .failure(.notStored) }
-        let name = [UInt8](name)
-        let room = shard.room(kind, name)
-        if let limit = shard.settings.messageLimits.exceeded(by: payload.count, in: room) {
+        let shard = shard
+        if let limit = shard.settings.messageLimits.exceeded(by: payload.count, in: shard.room(kind, [UInt8](name))) {
+            let room = shard.room(kind, [UInt8](name))
             reportIncident(.refusals, in: room, "publish: over max_message_size")
             shard.node.actions.refused?(.limit) { "\(client.address): its message to \(room) is over max_message_size" }
             return .failure(.messageTooLarge(limit: limit))
         }
-        if kind == .channel { audit(name, isPublish: true) }
-        let body = MessageBody.encoded(payload: payload, isJSON: PayloadForm.isJSON(payload))
+        if kind == .channel { audit([UInt8](name), isPublish: true) }
+        let message = shard.withRoom(kind, name) {
+            PlainMessage(room: $0, payload: payload, isJSON: PayloadForm.isJSON(payload))
+        }
         shard.metrics.publishes &+= 1
         shard.noteBrokerCall()
-        return shard.broker.publishCounted(
-            token(pipeline.nextRequest),
-            room: room,
-            body: body[...]
-        ).map { .success($0) }
+        let count = shard.broker.publishCounted(token(pipeline.nextRequest), message)
+        publish.message = consume message
+        return count.map { .success($0) }
     }
 
     /// Adds the publish that was just offered to those in flight, because it or an earlier one has no answer yet.
-    private func expectAnswer(_ command: CurrentCommand, bytes: Int, _ answer: Result<Int, RequestError>? = nil) {
-        pipeline.launchPublish(command, bytes: bytes, answer: answer, &shard.budget)
+    private func expectAnswer(
+        _ publish: consuming PendingPublish,
+        bytes: Int,
+        _ answer: Result<Int, RequestError>? = nil
+    ) {
+        pipeline.launchPublish(publish, bytes: bytes, answer: answer, &shard.budget)
         // In RESP3, a client gets its own message after the reply to its publish.
         if isSubscriber { holdMessages() }
     }
@@ -116,37 +117,41 @@ extension RESPConnection {
     }
 
     private func writePublishReplies() {
-        while let (command, answer) = pipeline.nextPublish(&shard.budget) {
+        while let (publish, answer) = pipeline.nextPublish(&shard.budget) {
             // Delivery is at most once. An error would make the client retry a publish whose outcome is unknown.
             if case .failure(let error) = answer, !error.isDefinite { return closeOnUnknownOutcome() }
-            write(answer)
             if mixedTransaction != nil {
-                currentCommand = command
+                write(answer)
                 return completeCommand()
             }
-            finishPublish(command)
+            finish(publish, answer)
         }
         if pipeline.isIdle { releaseMessages() }
         proceed()
     }
 
-    private func finishPublish(_ command: CurrentCommand) {
-        let microseconds = (shard.now - command.started).nanoseconds / 1000
-        shard.metrics.count(command.row, microseconds: microseconds, reply: reply.bytes)
-        if let excerpt = command.excerpt {
-            noteSlow(microseconds, publish: excerpt)
-        } else {
-            noteSlow(microseconds, command.arguments)
+    private func finish(_ publish: borrowing PendingPublish, _ answer: Result<Int, RequestError>) {
+        let microseconds = (shard.now - publish.started).nanoseconds / 1000
+        if isSlow(microseconds), let message = publish.message {
+            let channel = shard.channel(message.room).name
+            noteSlow(microseconds, publish: PublishExcerpt(publish.name, channel: channel, body: message.body))
         }
-        flushReply()
+        guard case .success(let count) = answer else {
+            write(answer)
+            shard.metrics.count(publish.row, microseconds: microseconds, reply: reply.bytes)
+            return flushReply()
+        }
+        shard.metrics.commands[publish.row].called(microseconds: microseconds, failed: false)
+        self.answer(integer: count)
     }
 
-    func audit(_ name: [UInt8], isPublish: Bool = false, isPattern: Bool = false) {
+    @inline(__always)
+    func audit(_ name: @autoclosure () -> [UInt8], isPublish: Bool = false, isPattern: Bool = false) {
         guard let audit = shard.node.actions.auditChannel else { return }
         audit(
             RESPActions.ChannelUse(
                 isPublish: isPublish,
-                name: name,
+                name: name(),
                 isPattern: isPattern,
                 user: client.user.name,
                 address: client.address

@@ -125,6 +125,17 @@ extension RESPEdge {
         kind == .channel ? settings.channelNames.room(of: name) : RoomName(ChannelName.shardPrefix + name)
     }
 
+    /// Lends the name of a channel's room, which is usually the channel's own.
+    @inline(__always)
+    func withRoom<R>(
+        _ kind: RESPNode.ChannelKind,
+        _ name: UnsafeRawBufferPointer,
+        _ body: (UnsafeRawBufferPointer) -> R
+    ) -> R {
+        if kind == .channel, settings.channelNames.areSame { return body(name) }
+        return room(kind, [UInt8](name)).bytes.withUnsafeBytes(body)
+    }
+
     func channel(_ room: RoomName) -> Channel {
         if ChannelName.isReserved(room.bytes) {
             let name = Array(room.bytes.dropFirst(ChannelName.shardPrefix.count))

@@ -19,12 +19,7 @@ package struct PlainPublish {
         bodyLength = reader.remaining
     }
 
-    /// Same as `PublishCommand(room:body:).encoded()`.
     package static func encoded(room: RoomName, body: ArraySlice<UInt8>) -> [UInt8] {
-        var writer = ByteWriter(capacity: room.count + body.count + 3)
-        writer.write(UInt8(0))
-        writer.writeBytes(room.bytes)
-        writer.writeRaw(body)
-        return writer.bytes
+        PlainMessage(room: room, body: body).command
     }
 }

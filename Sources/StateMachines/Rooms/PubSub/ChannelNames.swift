@@ -18,8 +18,11 @@ package struct ChannelNames: Equatable, Sendable {
         start = self.prefix + [UInt8(ascii: ":")]
     }
 
+    /// Whether each channel has the name of its room.
+    package var areSame: Bool { prefix.isEmpty }
+
     package func room(of channel: [UInt8]) -> RoomName {
-        if prefix.isEmpty || RoomName(channel).isHidden { return RoomName(channel) }
+        if areSame || RoomName(channel).isHidden { return RoomName(channel) }
         // A user who may use `chat:*` but not `chat` must not reach everybody by appending the broadcast room's name to
         // `chat:`.
         guard let room = roomWithPrefix(channel), room.bytes[room.bytes.startIndex] > ChannelNames.outsideTag,

@@ -261,7 +261,9 @@ import Testing
             return Hub(settings: settings, now: .zero)
         }
         let factor = growth(from: 0, to: 1) { row in
-            for _ in 0..<3000 { hubs[row].publishCounted(.nobody, room: RoomName("tenant9999:room"), body: [0]) }
+            for _ in 0..<3000 {
+                hubs[row].publishCounted(.nobody, PlainMessage(room: RoomName("tenant9999:room"), body: [0]))
+            }
         }
         #expect(factor < 5)
     }

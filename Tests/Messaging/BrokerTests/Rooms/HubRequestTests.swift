@@ -103,7 +103,7 @@ import Testing
     func undecidedRoute() {
         let scene = HubScene()
         scene.hub.follow(.undecided)
-        scene.hub.publishCounted(scene.token, room: scene.room, body: body)
+        scene.hub.publishCounted(scene.token, PlainMessage(room: scene.room, body: body))
         scene.hub.publish(scene.token, room: bestEffort, body: body)
         for milliseconds: UInt64 in [5000, 4999] {
             scene.hub.history(scene.token, room: scene.room, since: nil, limit: 0, reverse: false)
@@ -124,7 +124,7 @@ import Testing
         scene.answerRead(cursor: 5)
         scene.hub.subscribe(scene.token, room: scene.room, options: consumer)
         scene.hub.publish(scene.token, room: bestEffort, body: body)
-        scene.hub.publishCounted(scene.token, room: bestEffort, body: body)
+        scene.hub.publishCounted(scene.token, PlainMessage(room: bestEffort, body: body))
         scene.expect("look up with quorum; 4 × shed; saveCursors(hub: 0, p0, a, token: 0); unregister")
     }
 
@@ -164,7 +164,7 @@ import Testing
         let sent = message.encoded()[...]
         for room in [bestEffort, scene.room] {
             scene.hub.publish(scene.token, room: room, body: sent)
-            scene.hub.publishCounted(scene.token, room: room, body: sent)
+            scene.hub.publishCounted(scene.token, PlainMessage(room: room, body: sent))
         }
         let stamp = ForwardStamp(source: PartitionID(1), stream: 1, number: 1, previous: 0)
         scene.hub.forward(scene.token, room: scene.room, body: sent, stamp: stamp)

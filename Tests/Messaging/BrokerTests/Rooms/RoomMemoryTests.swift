@@ -34,7 +34,7 @@ private struct UserRooms {
         try entry { batch in
             for number in numbers {
                 let room = RoomName("\(number % 100 == 0 ? "kept" : "user"):\(10_000_000 + number)")
-                let command = PlainPublish.encoded(room: room, body: body[...])
+                let command = PlainMessage(room: room, body: body[...]).command
                 batch.publish(
                     relay: RelayID(rawValue: 1),
                     sequence: number,
