@@ -4,7 +4,7 @@ import Primitives
 ///
 /// It builds no values: a value is a range of the buffer, so a publication's data is passed on unchanged. UTF-8 must be
 /// well-formed, control characters escaped, numbers in the RFC's grammar, and nesting at most
-/// `depthLimit`. `FieldReader` also refuses duplicate names in the objects that it reads. Values that are only skipped
+/// `depthLimit`. `MemberNames` also refuses duplicate names in the objects that it reads. Values that are only skipped
 /// are not searched for duplicates.
 ///
 /// The scanner is only valid as long as the buffer. Invalid input never traps.
@@ -44,13 +44,10 @@ package struct JSONScanner {
         return value
     }
 
-    package mutating func skipWhitespace() {
-        while position < base.count {
-            switch base[position] {
-            case 0x20, 0x0A, 0x0D, 0x09: position &+= 1
-            default: return
-            }
-        }
+    @inline(__always) package mutating func skipWhitespace() {
+        var index = position
+        while index < base.count, JSONTokens.isWhitespace(base[index]) { index &+= 1 }
+        position = index
     }
 
     package var isAtEnd: Bool { position >= base.count }
@@ -61,24 +58,24 @@ package struct JSONScanner {
     }
 
     /// Skips whitespace, and returns the next byte without consuming it.
-    package mutating func peek() throws(JSONError) -> UInt8 {
-        skipWhitespace()
-        guard position < base.count else { throw JSONError(.unexpectedEnd, at: position) }
-        return base[position]
+    @inline(__always) package mutating func peek() throws(JSONError) -> UInt8 {
+        var tokens = JSONTokens(base, at: position)
+        defer { position = tokens.index }
+        return try tokens.peek()
     }
 
     /// Validates and skips the next value of any kind.
-    package mutating func value() throws(JSONError) -> JSONValue {
-        let first = try peek()
-        let start = position
-        levels = 0
-        hasLoneSurrogate = false
-        switch first {
-        case UInt8(ascii: "{"), UInt8(ascii: "["):
-            try skipContainer()
+    @inline(never) package mutating func value() throws(JSONError) -> JSONValue {
+        var tokens = JSONTokens(base, at: position)
+        let first = try tokens.peek()
+        let start = tokens.index
+        guard !JSONTokens.isOpening(first) else {
+            try skipContainer(at: start)
             return JSONValue(kind: first == UInt8(ascii: "{") ? .object : .array, range: start..<position)
-        default: return try scalar(first)
         }
+        let kind = try tokens.scalar(first)
+        (position, levels, hasLoneSurrogate) = (tokens.index, 0, tokens.hasLoneSurrogate)
+        return JSONValue(kind: kind, range: start..<position, isEscaped: tokens.hasEscapes)
     }
 
     // MARK: Objects and arrays, member by member
@@ -89,18 +86,21 @@ package struct JSONScanner {
     /// Enters the next array. Then call `nextElement` until it returns false.
     package mutating func enterArray() throws(JSONError) { try enter(UInt8(ascii: "[")) }
 
-    private mutating func enter(_ bracket: UInt8) throws(JSONError) {
+    @inline(__always) private mutating func enter(_ bracket: UInt8) throws(JSONError) {
         guard try peek() == bracket else { throw JSONError(.unexpectedByte, at: position) }
         guard depth < depthLimit else { throw JSONError(.tooDeep, at: position) }
-        depth += 1
-        position += 1
+        depth &+= 1
+        position &+= 1
         isFresh = true
     }
 
     /// Returns the name of the next member, or nil at the end of the object. The caller must then read the value.
     package mutating func nextMember() throws(JSONError) -> JSONValue? {
         guard try advance(closing: UInt8(ascii: "}")) else { return nil }
-        return try memberName()
+        var tokens = JSONTokens(base, at: position)
+        let range = try tokens.name(tokens.peek())
+        position = tokens.index
+        return JSONValue(kind: .string, range: range, isEscaped: tokens.hasEscapes)
     }
 
     /// Returns true if there is another element, which the caller must then read, and false at the end of the array.
@@ -108,11 +108,11 @@ package struct JSONScanner {
         try advance(closing: UInt8(ascii: "]"))
     }
 
-    private mutating func advance(closing: UInt8) throws(JSONError) -> Bool {
+    @inline(__always) private mutating func advance(closing: UInt8) throws(JSONError) -> Bool {
         let byte = try peek()
         if byte == closing {
-            position += 1
-            depth -= 1
+            position &+= 1
+            depth &-= 1
             isFresh = false
             return false
         }
@@ -120,176 +120,66 @@ package struct JSONScanner {
             isFresh = false
         } else {
             guard byte == UInt8(ascii: ",") else { throw JSONError(.unexpectedByte, at: position) }
-            position += 1
+            position &+= 1
         }
         return true
-    }
-
-    private mutating func memberName() throws(JSONError) -> JSONValue {
-        guard try peek() == UInt8(ascii: "\"") else { throw JSONError(.unexpectedByte, at: position) }
-        let name = try string()
-        guard try peek() == UInt8(ascii: ":") else { throw JSONError(.unexpectedByte, at: position) }
-        position += 1
-        return name
     }
 
     // MARK: Validation
 
     /// Skips a whole object or array without recursion. One bit per open level tells objects from arrays.
-    private mutating func skipContainer() throws(JSONError) {
+    @inline(never) private mutating func skipContainer(at start: Int) throws(JSONError) {
+        var tokens = JSONTokens(base, at: start)
         var kinds: UInt64 = 0
         // The bits of the enclosing levels, 64 to a word.
-        var outer: [UInt64] = []
+        var outer: [UInt64]?
         var level = 0
-        var opener: UInt8? = base[position]
+        var byte = base[start]
+        levels = 0
+        // Each round begins at the first byte of a value.
         while true {
-            if let bracket = opener {
-                guard depth + level < depthLimit else { throw JSONError(.tooDeep, at: position) }
-                let isObject = bracket == UInt8(ascii: "{")
-                if level > 0, level & 63 == 0 { outer.append(kinds) }
-                level += 1
+            var isFirst = false
+            if JSONTokens.isOpening(byte) {
+                guard depth &+ level < depthLimit else { throw JSONError(.tooDeep, at: tokens.index) }
+                if level > 0, level & 63 == 0 { JSONScanner.push(kinds, on: &outer) }
+                level &+= 1
                 levels = max(levels, level)
-                kinds = kinds << 1 | (isObject ? 1 : 0)
-                position += 1
-                if try peek() != (isObject ? UInt8(ascii: "}") : UInt8(ascii: "]")) {
-                    opener = try item(inObject: isObject)
-                    continue
+                kinds = kinds &<< 1 | (byte == UInt8(ascii: "{") ? 1 : 0)
+                byte = try tokens.peekNext()
+                isFirst = byte != JSONScanner.closingBracket(kinds)
+            } else {
+                _ = try tokens.scalar(byte)
+                byte = try tokens.peek()
+            }
+            if !isFirst {
+                while byte != UInt8(ascii: ",") {
+                    guard byte == JSONScanner.closingBracket(kinds) else {
+                        throw JSONError(.unexpectedByte, at: tokens.index)
+                    }
+                    level &-= 1
+                    guard level > 0 else {
+                        (position, hasLoneSurrogate) = (tokens.index &+ 1, tokens.hasLoneSurrogate)
+                        return
+                    }
+                    kinds = level & 63 == 0 ? outer?.removeLast() ?? 0 : kinds &>> 1
+                    byte = try tokens.peekNext()
                 }
+                byte = try tokens.peekNext()
             }
-            // After a value, there is a comma and the next value, or the end of the container.
-            let byte = try peek()
-            let inObject = kinds & 1 == 1
-            if byte == UInt8(ascii: ",") {
-                position += 1
-                opener = try item(inObject: inObject)
-            } else if byte == (inObject ? UInt8(ascii: "}") : UInt8(ascii: "]")) {
-                position += 1
-                kinds >>= 1
-                level -= 1
-                if level == 0 { return }
-                if level & 63 == 0 { kinds = outer.removeLast() }
-                opener = nil
-            } else {
-                throw JSONError(.unexpectedByte, at: position)
+            if kinds & 1 == 1 {
+                _ = try tokens.name(byte)
+                byte = try tokens.peek()
             }
         }
     }
 
-    /// Reads a member's name, if in an object, and a scalar value. If a container follows instead, returns its opening
-    /// bracket.
-    private mutating func item(inObject: Bool) throws(JSONError) -> UInt8? {
-        if inObject { _ = try memberName() }
-        let first = try peek()
-        if first == UInt8(ascii: "{") || first == UInt8(ascii: "[") { return first }
-        _ = try scalar(first)
-        return nil
+    @inline(__always) private static func closingBracket(_ kinds: UInt64) -> UInt8 {
+        kinds & 1 == 1 ? UInt8(ascii: "}") : UInt8(ascii: "]")
     }
 
-    private mutating func scalar(_ first: UInt8) throws(JSONError) -> JSONValue {
-        switch first {
-        case UInt8(ascii: "\""): return try string()
-        case UInt8(ascii: "-"), UInt8(ascii: "0")...UInt8(ascii: "9"): return try number()
-        case UInt8(ascii: "t"): return try literal("true", .boolean)
-        case UInt8(ascii: "f"): return try literal("false", .boolean)
-        case UInt8(ascii: "n"): return try literal("null", .null)
-        default: throw JSONError(.unexpectedByte, at: position)
-        }
-    }
-
-    private mutating func literal(_ word: StaticString, _ kind: JSONValue.Kind) throws(JSONError) -> JSONValue {
-        let count = word.utf8CodeUnitCount
-        guard base.count - position >= count else { throw JSONError(.invalidLiteral, at: position) }
-        for index in 0..<count where base[position + index] != word.utf8Start[index] {
-            throw JSONError(.invalidLiteral, at: position)
-        }
-        position += count
-        return JSONValue(kind: kind, range: (position - count)..<position)
-    }
-
-    private mutating func number() throws(JSONError) -> JSONValue {
-        let start = position
-        if base[position] == UInt8(ascii: "-") { position += 1 }
-        guard position < base.count else { throw JSONError(.unexpectedEnd, at: position) }
-        if base[position] == UInt8(ascii: "0") {
-            position += 1
-        } else {
-            try digits()
-        }
-        if position < base.count, base[position] == UInt8(ascii: ".") {
-            position += 1
-            try digits()
-        }
-        if position < base.count, base[position] | 0x20 == UInt8(ascii: "e") {
-            position += 1
-            if position < base.count, base[position] == UInt8(ascii: "+") || base[position] == UInt8(ascii: "-") {
-                position += 1
-            }
-            try digits()
-        }
-        // Refuses "01", "1x" and the like: no letter or digit may follow a number.
-        if position < base.count, JSONScanner.isWordByte(base[position]) {
-            throw JSONError(.invalidNumber, at: position)
-        }
-        return JSONValue(kind: .number, range: start..<position)
-    }
-
-    private static func isWordByte(_ byte: UInt8) -> Bool {
-        switch byte {
-        case UInt8(ascii: "0")...UInt8(ascii: "9"), UInt8(ascii: "a")...UInt8(ascii: "z"),
-            UInt8(ascii: "A")...UInt8(ascii: "Z"), UInt8(ascii: "."), UInt8(ascii: "+"), UInt8(ascii: "-"):
-            true
-        default: false
-        }
-    }
-
-    /// Reads at least one digit.
-    private mutating func digits() throws(JSONError) {
-        let start = position
-        while position < base.count, base[position] &- UInt8(ascii: "0") < 10 { position += 1 }
-        guard position > start else { throw JSONError(.invalidNumber, at: position) }
-    }
-
-    /// Reads the string that starts at `position`.
-    private mutating func string() throws(JSONError) -> JSONValue {
-        let start = position
-        var isEscaped = false
-        var index = start + 1
-        while true {
-            index = JSONText.firstSpecial(in: base, from: index)
-            guard index < base.count else { throw JSONError(.unexpectedEnd, at: base.count) }
-            let byte = base[index]
-            if byte == UInt8(ascii: "\"") {
-                position = index + 1
-                return JSONValue(kind: .string, range: start..<position, isEscaped: isEscaped)
-            } else if byte == UInt8(ascii: "\\") {
-                isEscaped = true
-                index = try escapeEnd(at: index)
-            } else if byte < 0x20 {
-                throw JSONError(.controlCharacter, at: index)
-            } else {
-                let length = UTF8Text.sequenceLength(in: base, at: index)
-                guard length > 0 else { throw JSONError(.invalidUTF8, at: index) }
-                index += length
-            }
-        }
-    }
-
-    /// Returns the index after the escape sequence that starts at `index`.
-    private mutating func escapeEnd(at index: Int) throws(JSONError) -> Int {
-        guard index + 1 < base.count else { throw JSONError(.unexpectedEnd, at: base.count) }
-        switch base[index + 1] {
-        case UInt8(ascii: "\""), UInt8(ascii: "\\"), UInt8(ascii: "/"), UInt8(ascii: "b"), UInt8(ascii: "f"),
-            UInt8(ascii: "n"), UInt8(ascii: "r"), UInt8(ascii: "t"):
-            return index + 2
-        case UInt8(ascii: "u"): break
-        default: throw JSONError(.invalidEscape, at: index)
-        }
-        guard index + 6 <= base.count else { throw JSONError(.unexpectedEnd, at: base.count) }
-        guard let escape = JSONText.unicodeEscape(in: base, at: index) else {
-            throw JSONError(.invalidEscape, at: index)
-        }
-        if escape.scalar == nil { hasLoneSurrogate = true }
-        return escape.end
+    @inline(never) private static func push(_ kinds: UInt64, on outer: inout [UInt64]?) {
+        if outer == nil { outer = [] }
+        outer?.append(kinds)
     }
 }
 
@@ -298,7 +188,7 @@ package struct JSONScanner {
 extension JSONScanner {
     /// Some Windows editors write a byte order mark, which RFC 8259, 8.1 allows readers to ignore.
     package static func withoutByteOrderMark(_ body: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
-        body.starts(with: [0xEF, 0xBB, 0xBF]) ? body.dropFirst(3) : body
+        body.first == 0xEF && body.starts(with: [0xEF, 0xBB, 0xBF]) ? body.dropFirst(3) : body
     }
 
     /// Returns the unescaped text of a string value as UTF-8.

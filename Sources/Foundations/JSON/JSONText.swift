@@ -3,54 +3,53 @@ import Primitives
 /// Helper functions for the contents of JSON strings: finding special bytes and unescaping.
 package enum JSONText {
     /// Returns the first index from `start` on with a quote, a backslash, a control character or a non-ASCII byte, or
-    /// `count` if there is none. Checks eight bytes at a time.
+    /// `count` if there is none.
     @inline(__always)
     static func firstSpecial(in bytes: UnsafeRawBufferPointer, from start: Int) -> Int {
-        let ones: UInt64 = 0x0101_0101_0101_0101
-        let tops: UInt64 = 0x8080_8080_8080_8080
-        var index = start
-        while index &+ 8 <= bytes.count {
-            let word = UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: index, as: UInt64.self))
-            let quote = word ^ (ones &* 0x22)
-            let backslash = word ^ (ones &* 0x5C)
-            // Each term sets the top bit of a byte that matches. A borrow can cause false hits, but only above a real
-            // one, and only the lowest hit is used.
-            let hits =
-                (word | ((word &- ones &* 0x20) & ~word) | ((quote &- ones) & ~quote)
-                    | ((backslash &- ones) & ~backslash)) & tops
-            if hits != 0 { return index &+ hits.trailingZeroBitCount / 8 }
-            index &+= 8
-        }
-        while index < bytes.count {
-            let byte = bytes[index]
-            if byte < 0x20 || byte >= 0x80 || byte == 0x22 || byte == 0x5C { return index }
-            index &+= 1
-        }
-        return bytes.count
+        guard let base = bytes.baseAddress else { return 0 }
+        return firstSpecial(at: base, count: bytes.count, from: start)
     }
 
-    /// Returns the first index from `start` on with a line feed or a carriage return, or `count` if there is none.
-    static func firstLineBreak(in bytes: UnsafeRawBufferPointer, from start: Int) -> Int {
-        first(0x0A, or: 0x0D, in: bytes, from: start)
+    @_transparent
+    static func firstSpecial(at base: UnsafeRawPointer, count: Int, from start: Int) -> Int {
+        // As signed numbers, the bytes beyond ASCII are negative.
+        first(at: base, count: count, from: start, below: 0x20, or: 0x22, 0x22)
     }
 
+    /// The same for a line feed, a carriage return or a backslash.
     @inline(__always)
-    private static func first(_ one: UInt8, or other: UInt8, in bytes: UnsafeRawBufferPointer, from start: Int) -> Int {
-        let ones: UInt64 = 0x0101_0101_0101_0101
+    static func firstLineBreakOrEscape(in bytes: UnsafeRawBufferPointer, from start: Int) -> Int {
+        guard let base = bytes.baseAddress else { return 0 }
+        return first(at: base, count: bytes.count, from: start, below: .min, or: 0x0A, 0x0D)
+    }
+
+    /// Finds a backslash, one of two other bytes, or one below `bound`. Tests sixteen bytes at a time.
+    @_transparent
+    private static func first(
+        at base: UnsafeRawPointer,
+        count: Int,
+        from start: Int,
+        below bound: Int8,
+        or one: Int8,
+        _ other: Int8
+    ) -> Int {
+        typealias Block = SIMD16<Int8>
         var index = start
-        while index &+ 8 <= bytes.count {
-            let word = UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: index, as: UInt64.self))
-            let a = word ^ (ones &* UInt64(one))
-            let b = word ^ (ones &* UInt64(other))
-            let hits = (((a &- ones) & ~a) | ((b &- ones) & ~b)) & (ones &* 0x80)
-            if hits != 0 { return index &+ hits.trailingZeroBitCount / 8 }
-            index &+= 8
+        while index <= count &- 16 {
+            let block = base.loadUnaligned(fromByteOffset: index, as: Block.self)
+            let isLow: SIMDMask<Block> = block .< Block(repeating: bound)
+            let isNamed: SIMDMask<Block> = (block .== Block(repeating: one)) .| (block .== Block(repeating: other))
+            let hits = unsafeBitCast(isLow .| isNamed .| (block .== Block(repeating: 0x5C)), to: SIMD2<UInt64>.self)
+            if hits.x != 0 { return index &+ hits.x.littleEndian.trailingZeroBitCount &>> 3 }
+            if hits.y != 0 { return index &+ 8 &+ hits.y.littleEndian.trailingZeroBitCount &>> 3 }
+            index &+= 16
         }
-        while index < bytes.count {
-            if bytes[index] == one || bytes[index] == other { return index }
+        while index < count {
+            let byte = base.load(fromByteOffset: index, as: Int8.self)
+            if byte < bound || byte == one || byte == other || byte == 0x5C { return index }
             index &+= 1
         }
-        return bytes.count
+        return count
     }
 
     /// Returns the value of the four hexadecimal digits at `index`, or nil if they are invalid. They must be inside the
@@ -82,19 +81,27 @@ package enum JSONText {
 
     /// Appends validated JSON with U+FFFD in place of each lone surrogate, which keeps its length. The parsers of PHP,
     /// Swift and Rust would reject the whole frame or response around it.
-    package static func appendWellFormed(_ json: UnsafeRawBufferPointer, to out: inout [UInt8]) {
-        let start = out.count
-        out.append(contentsOf: json)
-        var index = 0
-        while true {
-            index = first(0x5C, or: 0x5C, in: json, from: index)
-            guard index < json.count else { return }
-            let escape = unicodeEscape(in: json, at: index)
-            if let escape, escape.scalar == nil {
-                out.replaceSubrange((start + index)..<(start + escape.end), with: #"\ufffd"#.utf8)
+    ///
+    /// - Parameter onOneLine: line breaks become spaces. They can only occur between tokens.
+    package static func appendWellFormed(
+        _ json: UnsafeRawBufferPointer,
+        onOneLine: Bool = false,
+        to out: inout some ByteSink
+    ) {
+        var start = 0
+        var index = firstLineBreakOrEscape(in: json, from: 0)
+        while index < json.count {
+            let isEscape = json[index] == UInt8(ascii: "\\")
+            let escape = isEscape ? unicodeEscape(in: json, at: index) : nil
+            let end = escape?.end ?? index + (isEscape ? 2 : 1)
+            if isEscape ? escape != nil && escape?.scalar == nil : onOneLine {
+                out.writeRaw(UnsafeRawBufferPointer(rebasing: json[start..<index]))
+                out.writeLiteral(isEscape ? #"\ufffd"# : " ")
+                start = end
             }
-            index = escape?.end ?? index + 2
+            index = firstLineBreakOrEscape(in: json, from: end)
         }
+        out.writeRaw(UnsafeRawBufferPointer(rebasing: json[start...]))
     }
 
     /// Unescapes the contents of a string that a `JSONScanner` has validated. A lone surrogate becomes U+FFFD.

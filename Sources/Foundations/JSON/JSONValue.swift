@@ -22,5 +22,5 @@ package struct JSONValue: Equatable, Sendable {
     }
 
     /// The bytes between a string's quotes.
-    package var content: Range<Int> { (range.lowerBound + 1)..<(range.upperBound - 1) }
+    package var content: Range<Int> { (range.lowerBound &+ 1)..<(range.upperBound &- 1) }
 }

@@ -1,56 +1,102 @@
 /// A member's name that can be compared with literals: `switch name { case "channel": … }`.
-@usableFromInline
+///
+/// It holds its first sixteen bytes as two numbers, so that each case of a `switch` is a comparison with constants. It
+/// is only valid as long as the scanned buffer.
 package struct MemberName: Equatable {
     package let token: JSONValue
-    @usableFromInline let bytes: UnsafeRawBufferPointer
-    /// The name, if it differs from `bytes`.
-    @usableFromInline private(set) var normalized: [UInt8]?
+    /// The name as it is written.
+    private var spelling: UnsafeRawBufferPointer
+    private var isEscaped: Bool
+    private let ignoresCase: Bool
+    /// The length of the unescaped name.
+    private var count: Int
+    private var head: Head
 
-    /// - Parameter ignoresCase: the name is compared in lower case, as Go's and .NET's decoders do.
-    package init(_ token: JSONValue, _ scanner: JSONScanner, ignoresCase: Bool) {
-        self.token = token
-        bytes = UnsafeRawBufferPointer(rebasing: scanner.base[token.content])
-        guard token.isEscaped || ignoresCase && bytes.contains(where: MemberName.isCapital) else { return }
-        normalized = scanner.text(token).map { ignoresCase && MemberName.isCapital($0) ? $0 | 0x20 : $0 }
+    /// The first bytes of a name, filled up with zeros.
+    private struct Head: Equatable {
+        static var size: Int { 16 }
+
+        var low: UInt64 = 0
+        var high: UInt64 = 0
+
+        /// The optimizer turns this into constants if the bytes are a literal.
+        @inline(__always) init(_ bytes: UnsafeRawBufferPointer) {
+            for index in 0..<min(bytes.count, 8) { low |= UInt64(bytes[index]) &<< (8 &* index) }
+            for index in 8..<max(8, min(bytes.count, Head.size)) { high |= UInt64(bytes[index]) &<< (8 &* index &- 64) }
+        }
+
+        /// Reads the first `count` of sixteen bytes.
+        @inline(__always) init(_ count: Int, at start: UnsafeRawPointer) {
+            low = start.loadUnaligned(as: UInt64.self).littleEndian
+            if count < 8 { low &= ~(.max &<< (count &* 8)) }
+            guard count > 8 else { return }
+            high = start.loadUnaligned(fromByteOffset: 8, as: UInt64.self).littleEndian
+            if count < 16 { high &= ~(.max &<< (count &* 8 &- 64)) }
+        }
+
+        @inline(__always) mutating func lowercase() { (low, high) = (Head.lowercased(low), Head.lowercased(high)) }
+
+        @inline(__always) private static func lowercased(_ word: UInt64) -> UInt64 {
+            let ones: UInt64 = 0x0101_0101_0101_0101
+            let ascii = word & (ones &* 0x7F)
+            // The sums set the top bit of the bytes from "A" on, and of those after "Z".
+            let capitals = (ascii &+ ones &* 0x3F) & ~(ascii &+ ones &* 0x25) & ~word & (ones &* 0x80)
+            return word | capitals &>> 2
+        }
     }
 
-    private static func isCapital(_ byte: UInt8) -> Bool { byte &- UInt8(ascii: "A") < 26 }
+    /// - Parameter ignoresCase: the name is compared in lower case, as Go's and .NET's decoders do.
+    @inline(__always) package init(_ token: JSONValue, _ scanner: JSONScanner, ignoresCase: Bool) {
+        self.token = token
+        self.ignoresCase = ignoresCase
+        let (offset, length) = (token.range.lowerBound &+ 1, token.range.upperBound &- token.range.lowerBound &- 2)
+        let start = scanner.base.baseAddress.unsafelyUnwrapped + offset
+        spelling = UnsafeRawBufferPointer(start: start, count: length)
+        isEscaped = token.isEscaped
+        let canLoadHead = !isEscaped && offset <= scanner.base.count &- Head.size
+        (count, head) = canLoadHead ? (length, Head(length, at: start)) : MemberName.measure(spelling, isEscaped)
+        if ignoresCase { head.lowercase() }
+    }
 
-    package var text: String { withBytes { String(decoding: $0, as: UTF8.self) } }
+    @inline(never)
+    private static func measure(_ spelling: UnsafeRawBufferPointer, _ isEscaped: Bool) -> (count: Int, head: Head) {
+        guard isEscaped else { return (spelling.count, Head(spelling)) }
+        return JSONText.unescaped(spelling).withUnsafeBytes { ($0.count, Head($0)) }
+    }
 
-    package func renamed(_ name: String) -> MemberName {
+    /// The unescaped name, in lower case if that is ignored.
+    package var bytes: [UInt8] {
+        let text = isEscaped ? JSONText.unescaped(spelling) : [UInt8](spelling)
+        return ignoresCase ? text.map { $0 &- UInt8(ascii: "A") < 26 ? $0 | 0x20 : $0 } : text
+    }
+
+    package var text: String { String(decoding: bytes, as: UTF8.self) }
+
+    /// - Parameter name: in lower case.
+    package func renamed(_ name: StaticString) -> MemberName {
         var copy = self
-        copy.normalized = Array(name.utf8)
+        copy.spelling = UnsafeRawBufferPointer(start: name.utf8Start, count: name.utf8CodeUnitCount)
+        (copy.isEscaped, copy.count, copy.head) = (false, copy.spelling.count, Head(copy.spelling))
         return copy
     }
 
-    @inlinable
-    func withBytes<Result>(_ body: (UnsafeRawBufferPointer) -> Result) -> Result {
-        normalized.map { $0.withUnsafeBytes(body) } ?? body(bytes)
+    /// Equal for equal names. It has no secret, so it is of no use for a table.
+    @inline(__always) package var hash: UInt32 {
+        let mixed = head.low &+ head.high &* 0xC2B2_AE3D_27D4_EB4F &+ UInt64(truncatingIfNeeded: count)
+        return UInt32(truncatingIfNeeded: ((mixed ^ (mixed &>> 32)) &* 0x9E37_79B9_7F4A_7C15) &>> 32)
     }
 
-    @inlinable
-    package var hash: Int {
-        withBytes { raw in
-            guard let first = raw.first, let last = raw.last else { return 0 }
-            return raw.count &+ Int(first) &* 7 &+ Int(last) &* 31
-        }
-    }
-
-    @usableFromInline
     package static func == (a: MemberName, b: MemberName) -> Bool {
-        a.withBytes { left in b.withBytes { right in left.elementsEqual(right) } }
+        a.count == b.count && a.head == b.head && (a.count <= Head.size || a.bytes == b.bytes)
     }
 
-    @inlinable @inline(__always)
+    @inline(__always)
     package static func ~= (literal: StaticString, name: MemberName) -> Bool {
-        guard name.normalized == nil else {
-            return name.withBytes {
-                $0.elementsEqual(UnsafeRawBufferPointer(start: literal.utf8Start, count: literal.utf8CodeUnitCount))
-            }
-        }
-        guard name.bytes.count == literal.utf8CodeUnitCount else { return false }
-        for index in 0..<name.bytes.count where name.bytes[index] != literal.utf8Start[index] { return false }
-        return true
+        let other = UnsafeRawBufferPointer(start: literal.utf8Start, count: literal.utf8CodeUnitCount)
+        return name.count == other.count && name.head == Head(other) && (other.count <= Head.size || name.isLong(other))
+    }
+
+    @inline(never) private func isLong(_ other: UnsafeRawBufferPointer) -> Bool {
+        !isEscaped && spelling.elementsEqual(other) || bytes.elementsEqual(other)
     }
 }

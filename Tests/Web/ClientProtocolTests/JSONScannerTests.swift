@@ -192,13 +192,13 @@ struct JSONScannerTests {
 
     @Test("every line break of a value is found, at any position")
     func lineBreaks() {
-        for length in 0...20 {
+        for length in [0, 1, 7, 14, 15, 16, 20, 33] {
             for place in 0...length {
                 for byte in UInt8(0)...0xFF {
                     var bytes = [UInt8](repeating: 0x61, count: length)
                     bytes.insert(byte, at: place)
-                    let expected = byte == 0x0A || byte == 0x0D ? place : bytes.count
-                    #expect(bytes.withUnsafeBytes { JSONText.firstLineBreak(in: $0, from: 0) } == expected)
+                    let expected = byte == 0x0A || byte == 0x0D || byte == 0x5C ? place : bytes.count
+                    #expect(bytes.withUnsafeBytes { JSONText.firstLineBreakOrEscape(in: $0, from: 0) } == expected)
                 }
             }
         }

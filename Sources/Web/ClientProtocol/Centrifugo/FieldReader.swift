@@ -12,9 +12,6 @@ struct FieldReader {
     /// Field names match in any letter case.
     var ignoresCase = true
 
-    /// Up to this many members, reading an object again is the cheapest way to find a duplicate name.
-    private static let fewMembers = 16
-
     /// - Parameter depthLimit: applies to values that are forwarded. Other values may be nested to any depth.
     init(_ raw: UnsafeRawBufferPointer, frame: ArraySlice<UInt8>, from position: Int, depthLimit: Int) {
         self.scanner = JSONScanner(raw, from: position, depthLimit: .max)
@@ -26,41 +23,25 @@ struct FieldReader {
     /// the result is false, and `isBad` is set unless the value is null or `[]`, which is PHP's empty object.
     ///
     /// - Parameter namesAreData: the names are the user's, such as tags, so their letter case matters.
-    @discardableResult
+    @discardableResult @inline(__always)
     mutating func object(
         namesAreData: Bool = false,
         limit: Int = JSONScanner.memberLimit,
         _ body: (inout FieldReader, MemberName) throws(JSONError) -> Void
     ) throws(JSONError) -> Bool {
+        guard try enterObject() else { return false }
+        var names = MemberNames(after: scanner.position, ignoresCase: ignoresCase && !namesAreData, limit: limit)
+        while let name = try names.next(&scanner) { try body(&self, name) }
+        return true
+    }
+
+    @inline(never) private mutating func enterObject() throws(JSONError) -> Bool {
         guard try scanner.peek() == UInt8(ascii: "{") else {
             let value = try scanner.value()
             if value.kind != .null, value.kind != .array || !isUnused(value) { isBad = true }
             return false
         }
         try scanner.enterObject()
-        let start = scanner
-        let ignoresCase = ignoresCase && !namesAreData
-        var seen: UInt64 = 0
-        var count = 0
-        var names: Set<[UInt8]>?
-        while let token = try scanner.nextMember() {
-            let name = MemberName(token, scanner, ignoresCase: ignoresCase)
-            count += 1
-            guard count <= limit else { throw JSONError(.tooManyMembers, at: token.range.lowerBound) }
-            guard count <= FieldReader.fewMembers else {
-                if names == nil { names = try FieldReader.names(before: name, from: start, ignoresCase: ignoresCase) }
-                guard names?.insert(Array(name.text.utf8)).inserted == true else {
-                    throw JSONError(.duplicateMember, at: token.range.lowerBound)
-                }
-                try body(&self, name)
-                continue
-            }
-            // A one-word filter of the names seen so far. Only a hit requires a comparison with the earlier names.
-            let bit: UInt64 = 1 << (name.hash & 63)
-            if seen & bit != 0 { try FieldReader.expectNew(name, from: start, ignoresCase: ignoresCase) }
-            seen |= bit
-            try body(&self, name)
-        }
         return true
     }
 
@@ -78,28 +59,6 @@ struct FieldReader {
             if count <= limit { try body(&self) } else { try skip() }
         }
         if count > limit { isBad = true }
-    }
-
-    private static func expectNew(_ name: MemberName, from start: JSONScanner, ignoresCase: Bool) throws(JSONError) {
-        let end = name.token.range.lowerBound
-        var earlier = start
-        while let token = try earlier.nextMember(), token.range.lowerBound < end {
-            if MemberName(token, earlier, ignoresCase: ignoresCase) == name {
-                throw JSONError(.duplicateMember, at: end)
-            }
-            _ = try earlier.value()
-        }
-    }
-
-    private static func names(before name: MemberName, from start: JSONScanner, ignoresCase: Bool) throws(JSONError)
-        -> Set<[UInt8]>
-    {
-        var (earlier, names) = (start, Set<[UInt8]>())
-        while let token = try earlier.nextMember(), token.range.lowerBound < name.token.range.lowerBound {
-            names.insert(Array(MemberName(token, earlier, ignoresCase: ignoresCase).text.utf8))
-            _ = try earlier.value()
-        }
-        return names
     }
 
     func slice(_ range: Range<Int>) -> ArraySlice<UInt8> {
@@ -166,7 +125,7 @@ struct FieldReader {
     func text(_ name: MemberName) -> ArraySlice<UInt8> { content(name.token) }
 
     static func isChannel(_ name: ArraySlice<UInt8>, limit: Int) -> Bool {
-        !name.isEmpty && name.count <= limit && name.allSatisfy { $0 >= 0x20 && $0 != 0x7F }
+        !name.isEmpty && name.count <= limit && name.withUnsafeBytes { $0.allSatisfy { $0 >= 0x20 && $0 != 0x7F } }
     }
 
     /// Reads a non-negative integer up to `limit`. Null gives 0.

@@ -231,7 +231,7 @@ extension ServerAPI {
     }
 
     /// How the libraries for Go and .NET spell two fields.
-    private static let aliases = ["clientwhitelist": "whitelist", "channelparams": "channel"]
+    private static let aliases: [String: StaticString] = ["clientwhitelist": "whitelist", "channelparams": "channel"]
     /// Fields of Centrifugo's API that libraries send with an empty value if their caller has not set them.
     private static let unsupportedFields: Set = [
         "session", "override", "label_filter", "all_users", "info", "score", "stream_data", "b64stream_data",
