@@ -36,6 +36,10 @@ final class NodeRESPServer: Sendable {
         /// With its text, which is too costly to format at every tick.
         var cluster: (id: ClusterID, text: String)?
         var isStandby = false
+        /// What `members` was made of.
+        var observed: (members: [ClusterNode], seen: [Member], alive: [NodeID])?
+        var isChanged = true
+        var changedAt = Instant.zero
     }
 
     init(
@@ -181,7 +185,11 @@ final class NodeRESPServer: Sendable {
         isStandby: Bool = false
     ) {
         let alive = peers.filter { $0.isUp && !$0.isSuspected }.map(\.id)
-        let topology = state.withLock { state -> RESPTopology in
+        state.withLock { state in
+            let isSame = state.observed.map { $0 == (members, seen, alive) } ?? false
+            guard !isSame || state.isStandby != isStandby || state.cluster?.id != cluster else { return }
+            state.observed = (members, seen, alive)
+            state.isChanged = true
             state.isStandby = isStandby
             if state.cluster?.id != cluster { state.cluster = cluster.map { ($0, $0.description) } }
             var own = state.members.filter { $0.id == me }
@@ -198,18 +206,28 @@ final class NodeRESPServer: Sendable {
                 return known
             }
             state.members = (own + others).sorted { ($0.name, $0.id) < ($1.name, $1.id) }
-            return describe(state)
         }
-        node.setTopology(topology)
+        updateTopology()
     }
 
     /// Takes what a shard knows about the owners of its key partitions. Called a few times a second.
     func observe(_ owners: [KeyOwnership], at now: Instant) {
-        let topology = state.withLock { state -> RESPTopology in
+        state.withLock { state in
+            let former = state.owners.partitions
             state.owners.observe(owners, at: now)
-            return describe(state)
+            if state.owners.partitions != former { state.isChanged = true }
         }
-        node.setTopology(topology)
+        updateTopology()
+    }
+
+    /// A change is passed on for a while, because two shards' descriptions may arrive in the wrong order.
+    private func updateTopology() {
+        let now = MonotonicClock.now()
+        let topology = state.withLock { state -> RESPTopology? in
+            if exchange(&state.isChanged, with: false) { state.changedAt = now }
+            return now < state.changedAt + .seconds(2) ? describe(state) : nil
+        }
+        if let topology { node.setTopology(topology) }
     }
 
     /// Takes the progress of the first key partition's replicas. Called a few times a second.
