@@ -3,7 +3,8 @@
 public struct ShortList<Element>: RandomAccessCollection, MutableCollection {
     @usableFromInline var head: Element?
     @usableFromInline var second: Element?
-    @usableFromInline var rest: ContiguousArray<Element> = []
+    /// An element is only nil while it is being changed.
+    @usableFromInline var rest: ContiguousArray<Element?> = []
 
     /// Creates an empty list.
     @inlinable public init() {}
@@ -19,13 +20,21 @@ public struct ShortList<Element>: RandomAccessCollection, MutableCollection {
 
     /// Accesses an element in place. Traps if there is none at this index.
     @inlinable public subscript(index: Int) -> Element {
-        @inline(__always) get { index == 0 ? head! : index == 1 ? second! : rest[index - 2] }
+        @inline(__always) get { index == 0 ? head! : index == 1 ? second! : rest[index - 2]! }
+        // An accessor with several `yield`s is never inlined, and allocates its frame.
         @inline(__always) _modify {
-            switch index {
-            case 0: yield &head!
-            case 1: yield &second!
-            default: yield &rest[index - 2]
-            }
+            var element: Element?
+            swap(at: index, with: &element)
+            defer { swap(at: index, with: &element) }
+            yield &element!
+        }
+    }
+
+    @inlinable @inline(__always) mutating func swap(at index: Int, with element: inout Element?) {
+        switch index {
+        case 0: Swift.swap(&head, &element)
+        case 1: Swift.swap(&second, &element)
+        default: Swift.swap(&rest[index - 2], &element)
         }
     }
 
@@ -41,16 +50,26 @@ public struct ShortList<Element>: RandomAccessCollection, MutableCollection {
     }
 
     /// Adds an element at the end.
-    @inlinable public mutating func append(_ element: Element) {
+    @inlinable public mutating func append(_ element: consuming Element) {
         if head == nil { head = element } else if second == nil { second = element } else { rest.append(element) }
     }
 
     /// Removes an element, and keeps the order of the others.
     @inlinable public mutating func remove(at index: Int) -> Element {
-        guard index < 2 else { return rest.remove(at: index - 2) }
-        let removed = self[index]
-        if index == 0 { head = second }
-        second = rest.isEmpty ? nil : rest.removeFirst()
+        guard index < 2 else { return (index == rest.count + 1 ? rest.removeLast() : rest.remove(at: index - 2))! }
+        if index == 0, second != nil { Swift.swap(&head, &second) }
+        guard let removed = second.take() else { return (index == 0 ? head.take() : nil)! }
+        if !rest.isEmpty { second = rest.removeFirst() }
         return removed
+    }
+
+    /// Removes the matching elements, and keeps the order of the others.
+    @inlinable public mutating func removeAll(where matches: (Element) -> Bool) {
+        guard var kept = firstIndex(where: matches) else { return }
+        for index in kept + 1..<count where !matches(self[index]) {
+            self[kept] = self[index]
+            kept += 1
+        }
+        while count > kept { _ = remove(at: count - 1) }
     }
 }

@@ -11,6 +11,9 @@ import Testing
             if index >= array.count {
                 list.append(value)
                 array.append(value)
+            } else if value % 17 == 0 {
+                list.removeAll { $0 % 2 == index % 2 }
+                array.removeAll { $0 % 2 == index % 2 }
             } else if value % 3 == 0 {
                 list[index] = value
                 array[index] = value
