@@ -18,7 +18,7 @@ struct Audience {
 
     /// Patterns are compared with the names that Redis clients know.
     private let names: ChannelNames
-    private var rooms: [RoomName: [Listeners]] = [:]
+    private var rooms: [RoomName: ShortList<Listeners>] = [:]
     /// Sorted by node.
     private var patterns: [(node: NodeID, version: UInt64, list: PatternList)] = []
     /// The nodes that may have unconfirmed registrations.
@@ -41,7 +41,7 @@ struct Audience {
     func listeners(to room: RoomName) -> (nodes: [NodeID], receivers: Int) {
         var nodes: [NodeID] = []
         var receivers = 0
-        for row in rooms[room] ?? [] {
+        for row in rooms[room] ?? ShortList() {
             nodes.append(row.node)
             receivers += Int(row.subscribers)
         }
@@ -62,7 +62,12 @@ struct Audience {
 
     mutating func register(_ node: NodeID, in room: RoomName, subscribers: UInt32, onlyListens: Bool = false) {
         let listeners = Listeners(node: node, subscribers: subscribers, onlyListens: onlyListens)
-        guard let index = rooms.index(forKey: room) else { return rooms[room.compacted()] = [listeners] }
+        guard let index = rooms.index(forKey: room) else {
+            var rows = ShortList<Listeners>()
+            rows.append(listeners)
+            rooms.updateValue(rows, forKey: room.compacted())
+            return
+        }
         if let row = rooms.values[index].firstIndex(where: { $0.node == node }) {
             rooms.values[index][row] = listeners
         } else {
@@ -79,10 +84,13 @@ struct Audience {
 
     /// Returns true if the room has no listeners left.
     mutating func remove(_ node: NodeID, from room: RoomName) -> Bool {
-        guard var rows = rooms[room] else { return false }
-        rows.removeAll { $0.node == node }
-        rooms[room] = rows.isEmpty ? nil : rows
-        return rows.isEmpty
+        guard let index = rooms.index(forKey: room) else { return false }
+        guard rooms.values[index].contains(where: { $0.node != node }) else {
+            rooms.remove(at: index)
+            return true
+        }
+        rooms.values[index].removeAll { $0.node == node }
+        return false
     }
 
     /// The node's link is lost. Its subscribers still count, because a link that was only reset is back in a moment.
@@ -100,7 +108,8 @@ struct Audience {
     mutating func removeUnconfirmed(of node: NodeID) {
         guard distrusted.remove(node) != nil else { return }
         rooms = rooms.compactMapValues { rows in
-            let kept = rows.filter { $0.node != node || $0.isConfirmed }
+            var kept = rows
+            kept.removeAll { $0.node == node && !$0.isConfirmed }
             return kept.isEmpty ? nil : kept
         }
         if unconfirmedPatterns.remove(node) != nil { patterns.removeAll { $0.node == node } }
@@ -145,7 +154,7 @@ struct Audience {
         return names.sorted(by: RoomName.precedes)
     }
 
-    func subscribers(of room: RoomName) -> UInt64 { (rooms[room] ?? []).reduce(0) { $0 + UInt64($1.subscribers) } }
+    func subscribers(of room: RoomName) -> UInt64 { rooms[room]?.reduce(0) { $0 + UInt64($1.subscribers) } ?? 0 }
 
     /// Each pattern of any node, once.
     var allPatterns: [Glob] {

@@ -9,7 +9,7 @@ import Rooms
 /// room's messages. If there is a hole in their offsets, this class fetches the missing messages before it passes on
 /// any others.
 final class RelayedRooms {
-    private struct Room {
+    private final class Room {
         enum State: Equatable {
             /// The room has to be registered when there is an owner.
             case wanted
@@ -29,6 +29,9 @@ final class RelayedRooms {
             case granted
         }
 
+        let name: RoomName
+        /// Its index in `order`.
+        var row: Int
         /// The hubs that have subscribers in the room.
         var hubs = ShardSet()
         /// The hubs that wait for the owner's answer.
@@ -50,15 +53,20 @@ final class RelayedRooms {
         /// A later epoch whose first message the owner has sent with nothing missing before it. That happens on a
         /// standby, whose primary may delete an empty room.
         var nextEpoch: UInt64 = 0
+
+        init(_ name: RoomName, row: Int, isStored: Bool) {
+            self.name = name
+            self.row = row
+            self.isStored = isStored
+        }
     }
 
     /// Unowned, because the relay holds this object.
-    private unowned let relay: RoomRelay
+    private unowned(unsafe) let relay: RoomRelay
     private let context: ShardContext
     private var rooms: [RoomName: Room] = [:]
-    /// The rooms' names in order of registration, so that loops over the rooms are deterministic. Names of removed
-    /// rooms stay until they are half of the list, so that a mass disconnect takes linear time.
-    private var order: [RoomName] = []
+    /// The same rooms, for loops that have to be deterministic.
+    private var order: [Room] = []
     /// The rooms that may be waiting for `registerWanted`. Those that wait for an owner are not listed.
     private var wanted: [RoomName] = []
 
@@ -71,20 +79,18 @@ final class RelayedRooms {
 
     // MARK: Changes of the owner and the settings
 
-    func registerAll() { for name in order { register(name) } }
+    func registerAll() { for room in order { register(room) } }
 
     func ownerLost() {
-        for name in order { rooms[name]?.state = .wanted }
+        for room in order { room.state = .wanted }
         wanted = []
     }
 
     /// Called when the partition has had no reachable owner for a while (`Relay.isDegraded`). Lets waiting
     /// subscriptions to best-effort rooms begin without an owner.
-    func degraded() { for name in order where rooms[name]?.isStored == false { answerWaiting(name) } }
+    func degraded() { for room in order where !room.isStored { answerWaiting(in: room) } }
 
-    func settingsChanged() {
-        for name in order where rooms[name] != nil { rooms[name]?.isStored = isStored(name) }
-    }
+    func settingsChanged() { for room in order { room.isStored = isStored(room.name) } }
 
     private func isStored(_ room: RoomName) -> Bool { context.shared.namespaces.deliveryClass(of: room).isLogged }
 
@@ -95,15 +101,16 @@ final class RelayedRooms {
 
     /// Returns false if no hub is in the room.
     func changeSubscribers(of name: RoomName, by delta: Int32) -> Bool {
-        guard rooms[name] != nil else { return false }
-        rooms[name]?.subscribers += delta
+        guard let room = rooms[name] else { return false }
+        room.subscribers += delta
         return true
     }
 
     /// Tells the owner the number of subscribers, and does not wait for an answer.
-    func reportCount(_ name: RoomName) {
-        guard let room = rooms[name] else { return }
-        let count = SubscriberCount(room: name, count: UInt32(clamping: room.subscribers))
+    func reportCount(_ name: RoomName) { if let room = rooms[name] { reportCount(of: room) } }
+
+    private func reportCount(of room: Room) {
+        let count = SubscriberCount(room: room.name, count: UInt32(clamping: room.subscribers))
         relay.send(.subscribers(relay.partition, token: 0, [count]))
     }
 
@@ -112,71 +119,67 @@ final class RelayedRooms {
     /// Adds a hub and its `count` subscribers to the room. The hub gets `.registered` once the room is live. For a
     /// best-effort room, it also gets that answer if the owner stays unreachable, unless it `needsPosition`.
     func register(_ name: RoomName, hub: Int, count: Int32, needsPosition: Bool) {
-        addIfNew(name)
-        if rooms[name]?.positions == .unneeded {
-            rooms[name]?.positions = .requested
-            if case .registering(let token) = rooms[name]?.state { relay.cancelRegistration(token) }
-            rooms[name]?.state = .wanted
+        let room = rooms[name] ?? add(name)
+        if room.positions == .unneeded {
+            room.positions = .requested
+            if case .registering(let token) = room.state { relay.cancelRegistration(token) }
+            room.state = .wanted
         }
-        join(name, hub: hub, count: count, needsPosition: needsPosition)
+        join(room, hub: hub, count: count, needsPosition: needsPosition)
     }
 
     /// The same for a stored room in which the hub gives its subscribers no positions.
     func listen(to name: RoomName, hub: Int, count: Int32) {
-        addIfNew(name)
-        join(name, hub: hub, count: count, needsPosition: true)
+        join(rooms[name] ?? add(name), hub: hub, count: count, needsPosition: true)
     }
 
-    private func addIfNew(_ name: RoomName) {
-        guard rooms[name] == nil else { return }
-        rooms[name] = Room(isStored: isStored(name))
-        order.append(name)
+    private func add(_ name: RoomName) -> Room {
+        let room = Room(name, row: order.count, isStored: isStored(name))
+        rooms.updateValue(room, forKey: name)
+        order.append(room)
+        return room
     }
 
-    private func join(_ name: RoomName, hub: Int, count: Int32, needsPosition: Bool) {
-        rooms[name]?.hubs.insert(hub)
-        if needsPosition { rooms[name]?.waitingForPosition.insert(hub) } else { rooms[name]?.waiting.insert(hub) }
-        rooms[name]?.subscribers += count
-        guard let room = rooms[name] else { return }
+    private func join(_ room: Room, hub: Int, count: Int32, needsPosition: Bool) {
+        room.hubs.insert(hub)
+        if needsPosition { room.waitingForPosition.insert(hub) } else { room.waiting.insert(hub) }
+        room.subscribers += count
         switch room.state {
         case .live:
-            reportCount(name)
-            answerWaiting(name)
-        case .wanted where relay.owner != nil: register(name)
-        case .wanted where relay.isDegraded && !room.isStored: answerWaiting(name)
+            reportCount(of: room)
+            answerWaiting(in: room)
+        case .wanted where relay.owner != nil: register(room)
+        case .wanted where relay.isDegraded && !room.isStored: answerWaiting(in: room)
         case .wanted, .registering: break
         }
     }
 
     /// Removes a hub and its `count` subscribers from the room. After the last hub, tells the owner to stop sending.
     func unregister(_ name: RoomName, hub: Int, count: Int32) {
-        guard rooms[name] != nil else { return assertionFailure("a hub leaves a room that it is not in") }
-        rooms[name]?.subscribers -= count
-        rooms[name]?.hubs.remove(hub)
-        rooms[name]?.waiting.remove(hub)
-        rooms[name]?.waitingForPosition.remove(hub)
-        guard rooms[name]?.hubs.isEmpty == true else { return reportCount(name) }
-        if case .registering(let token) = rooms[name]?.state { relay.cancelRegistration(token) }
-        rooms[name] = nil
-        compactOrder()
+        guard let index = rooms.index(forKey: name) else {
+            return assertionFailure("a hub leaves a room that it is not in")
+        }
+        let room = rooms.values[index]
+        room.subscribers -= count
+        room.hubs.remove(hub)
+        room.waiting.remove(hub)
+        room.waitingForPosition.remove(hub)
+        guard room.hubs.isEmpty else { return reportCount(of: room) }
+        if case .registering(let token) = room.state { relay.cancelRegistration(token) }
+        rooms.remove(at: index)
+        let last = order.removeLast()
+        if last !== room { (order[room.row], last.row) = (last, room.row) }
         relay.send(.uninterested(relay.partition, name))
-    }
-
-    private func compactOrder() {
-        guard order.count > 2 * rooms.count + 16 else { return }
-        var seen: Set<RoomName> = []
-        order.removeAll { rooms[$0] == nil || !seen.insert($0).inserted }
     }
 
     /// Asks the owner for the room's future messages. If an owner has answered for this room before, also asks for the
     /// messages that this node has missed, from the offset `next` on.
-    private func register(_ name: RoomName) {
-        // `order` also has rooms that no hub wants any more.
-        guard let room = rooms[name] else { return }
+    private func register(_ room: Room) {
+        let token = relay.newRegistrationToken()
         var request = FetchRequest(
             partition: relay.partition,
-            token: 0,
-            room: name,
+            token: token,
+            room: room.name,
             register: true,
             epoch: room.epoch,
             from: room.epoch != 0 ? room.next : 0,
@@ -184,34 +187,40 @@ final class RelayedRooms {
             subscribers: UInt32(clamping: room.subscribers)
         )
         request.onlyListens = room.positions == .unneeded
-        let token = relay.addRegistration(request)
-        rooms[name]?.state = .registering(token)
-        relay.send(request: token)
+        room.state = .registering(token)
+        relay.send(.fetch(request))
+        // An owner on this shard has usually answered by now.
+        if room.state == .registering(token) { relay.awaitRegistration(token, of: room.name) }
     }
 
     /// Registers the room again at the next tick.
-    private func want(_ name: RoomName) {
-        rooms[name]?.state = .wanted
-        wanted.append(name)
+    private func want(_ room: Room) {
+        room.state = .wanted
+        wanted.append(room.name)
     }
 
     /// Registers the rooms in the state `.wanted`. The relay calls this at its tick, while there is an owner.
     func registerWanted() {
-        for name in exchange(&wanted, with: []) where rooms[name]?.state == .wanted { register(name) }
+        for name in exchange(&wanted, with: []) {
+            if let room = rooms[name], room.state == .wanted { register(room) }
+        }
     }
 
     /// Tells the waiting hubs that the room is registered, and at which epoch and offset it continues.
-    private func answerWaiting(_ name: RoomName) {
-        guard let room = rooms[name] else { return }
+    private func answerWaiting(in room: Room) {
         let head = RoomHead(epoch: room.epoch, first: 0, next: room.next)
-        let answer: HubMessage =
-            room.positions == .unneeded
-            ? .listening(name, head: head) : .registered(name, head: head, live: true, former: room.formerEpochs)
-        rooms[name]?.waiting = ShardSet()
-        notify(answer, hubs: room.waiting)
-        guard room.state == .live else { return }
-        rooms[name]?.waitingForPosition = ShardSet()
-        notify(answer, hubs: room.waitingForPosition)
+        func answer(_ hubs: ShardSet) {
+            for hub in hubs {
+                context.notify(
+                    room.positions == .unneeded
+                        ? .listening(room.name, head: head)
+                        : .registered(room.name, head: head, live: true, former: room.formerEpochs),
+                    to: hub
+                )
+            }
+        }
+        answer(exchange(&room.waiting, with: ShardSet()))
+        if room.state == .live { answer(exchange(&room.waitingForPosition, with: ShardSet())) }
     }
 
     private func notify(_ message: HubMessage, hubs: ShardSet) {
@@ -225,103 +234,104 @@ final class RelayedRooms {
         guard let room = rooms[name] else { return }
         // Epoch 0 marks best-effort messages. `isStored` cannot decide that, because the owner may learn of a change of
         // the room's delivery class earlier or later than this node.
-        guard epoch != 0 else { return forward(name, epoch: 0, publications) }
+        guard epoch != 0 else { return forward(publications, in: room, epoch: 0) }
         guard room.state == .live else { return }
         // An empty list asks this relay to register again. The owner sends one after it has shed messages on a
         // saturated link, reset the room's history, or created, closed or deleted the room's Durable Stream.
-        guard let first = publications.first, let last = publications.last else { return register(name) }
-        if epoch == room.epoch, first.offset == room.next, last.offset &- first.offset == publications.count - 1 {
-            rooms[name]?.next = last.offset + 1
-            forward(name, epoch: epoch, publications)
-        } else if epoch != room.epoch || max(first.offset, last.offset) >= room.next {
+        guard let first = publications.first?.offset, let last = publications.last?.offset else {
+            return register(room)
+        }
+        if epoch == room.epoch, first == room.next, last &- first == publications.count - 1 {
+            room.next = last + 1
+            forward(publications, in: room, epoch: epoch)
+        } else if epoch != room.epoch || max(first, last) >= room.next {
             // There is a hole in the offsets. The owner's log has the missing messages, whatever the reason.
             context.counters.gapsRepaired += 1
             // A plain channel may have had messages before its first stored one.
-            if room.next == 1, first.offset == 1, context.shared.namespaces.redisPublishing(in: name) != .offer {
-                rooms[name]?.nextEpoch = epoch
+            if room.next == 1, first == 1, context.shared.namespaces.redisPublishing(in: name) != .offer {
+                room.nextEpoch = epoch
             }
-            register(name)
+            register(room)
         }
     }
 
     /// Passes messages to the hubs of the room.
     func forward(_ name: RoomName, epoch: UInt64, _ publications: [Publication]) {
-        guard let room = rooms[name], !publications.isEmpty else { return }
+        if let room = rooms[name] { forward(publications, in: room, epoch: epoch) }
+    }
+
+    private func forward(_ publications: [Publication], in room: Room, epoch: UInt64) {
+        guard !publications.isEmpty else { return }
         context.counters.broadcasts += UInt64(publications.count)
-        notify(.publications(name, epoch: epoch, publications), hubs: room.hubs)
+        notify(.publications(room.name, epoch: epoch, publications), hubs: room.hubs)
     }
 
     // MARK: Answers of the owner
 
     func registrationTimedOut(_ token: UInt64, of name: RoomName) {
-        if rooms[name]?.state == .registering(token) { want(name) }
+        if let room = rooms[name], room.state == .registering(token) { want(room) }
     }
 
+    /// Ignores any other reply than that to the room's latest registration.
     func registrationAnswered(by reply: FetchReply) {
         guard let room = rooms[reply.room], room.state == .registering(reply.token) else { return }
-        if reply.status == .ok { registered(reply, room) } else { want(reply.room) }
+        if reply.status == .ok { registered(room, by: reply) } else { want(room) }
     }
 
     /// Registers the room again if the reply to a history read shows another epoch. A hub that is catching up ignores
     /// such a reply, and waits for a `resetNotice`. Registering again produces that notice, which would otherwise come
     /// only with the room's next message.
     func noteEpoch(_ epoch: UInt64, of name: RoomName) {
-        if let room = rooms[name], room.state == .live, room.epoch != epoch { want(name) }
+        if let room = rooms[name], room.state == .live, room.epoch != epoch { want(room) }
     }
 
     /// Takes the owner's answer to a registration: adopts a new epoch, or passes on the messages that were missed. The
     /// room becomes live, unless it has to be registered again for further messages.
-    private func registered(_ reply: FetchReply, _ room: Room) {
-        let name = reply.room
-        rooms[name]?.formerEpochs = reply.continuedEpochs.map {
-            HubMessage.FormerEpoch(epoch: $0.epoch, end: $0.offset)
+    private func registered(_ room: Room, by reply: FetchReply) {
+        let head = reply.head
+        func resume(at next: UInt64) { notify(.resumed(room.name, epoch: head.epoch, next: next), hubs: room.hubs) }
+        if !reply.continuedEpochs.isEmpty || !room.formerEpochs.isEmpty {
+            room.formerEpochs = reply.continuedEpochs.map { HubMessage.FormerEpoch(epoch: $0.epoch, end: $0.offset) }
         }
-        if room.positions == .requested { rooms[name]?.positions = .granted }
-        if room.positions != .granted, room.isStored, room.next == 1, room.epoch != reply.head.epoch,
-            reply.lineage.isEmpty
-        {
+        let hadPositions = room.positions == .granted
+        if room.positions == .requested { room.positions = .granted }
+        if !hadPositions, room.isStored, room.next == 1, room.epoch != head.epoch, reply.lineage.isEmpty {
             // The owner does not keep the epoch of a plain channel. Nobody has a position in the old one, and any
             // stored messages are newer than the subscriptions.
-            rooms[name]?.epoch = reply.head.epoch
-            notify(.resumed(name, epoch: reply.head.epoch, next: 1), hubs: room.hubs)
-            if reply.head.next > 1 { return register(name) }
-        } else if !room.isStored, room.epoch != 0, room.epoch != reply.head.epoch {
+            room.epoch = head.epoch
+            resume(at: 1)
+            if head.next > 1 { return register(room) }
+        } else if !room.isStored, room.epoch != 0, room.epoch != head.epoch {
             // A best-effort room has a new epoch. Only hubs in which it is still stored heed the `resetNotice`.
             //
             // The owner may already store the room's messages, if it has learned of a new delivery class before this
             // node. Registering again delivers those messages, but not those from before the room's subscriptions.
             let seen = reply.lineage.offset(of: Position(epoch: room.epoch, offset: room.next - 1))
-            let next = max(reply.head.first, seen + 1)
-            rooms[name]?.epoch = reply.head.epoch
-            rooms[name]?.next = next
             notify(resetNotice(for: room, reply), hubs: room.hubs)
-            notify(.resumed(name, epoch: reply.head.epoch, next: next), hubs: room.hubs)
-            if next < reply.head.next { return register(name) }
-        } else if room.epoch == 0 || room.epoch != reply.head.epoch {
+            (room.epoch, room.next) = (head.epoch, max(head.first, seen + 1))
+            resume(at: room.next)
+            if room.next < head.next { return register(room) }
+        } else if room.epoch == 0 || room.epoch != head.epoch {
             // This is the first answer for the room, or a stored room has a new epoch. Continue at the room's end.
-            rooms[name]?.epoch = reply.head.epoch
-            rooms[name]?.next = reply.head.next
             if room.epoch != 0 { notify(resetNotice(for: room, reply), hubs: room.hubs) }
-            if !room.isStored {
-                notify(.resumed(name, epoch: reply.head.epoch, next: reply.head.next), hubs: room.hubs)
-            }
-        } else if reply.head.next < room.next {
+            (room.epoch, room.next) = (head.epoch, head.next)
+            if !room.isStored { resume(at: head.next) }
+        } else if head.next < room.next {
             // This owner has not applied all the messages that were already seen here.
-            return want(name)
+            return want(room)
         } else {
             // The epoch is the same, so pass on the missed messages. If retention has removed some of them, `next`
             // skips those, and `.resumed` tells the hubs that they are lost.
-            var next = max(room.next, min(reply.head.first, reply.head.next))
-            notify(.resumed(name, epoch: room.epoch, next: next), hubs: room.hubs)
-            let publications = reply.publications.filter { $0.offset >= next }
-            if let last = publications.last { next = last.offset + 1 }
-            rooms[name]?.next = next
-            forward(name, epoch: room.epoch, publications)
+            room.next = max(room.next, min(head.first, head.next))
+            resume(at: room.next)
+            let publications = reply.publications.filter { $0.offset >= room.next }
+            if let last = publications.last { room.next = last.offset + 1 }
+            forward(publications, in: room, epoch: room.epoch)
             // The messages did not fit into one reply.
-            if next < reply.head.next { return register(name) }
+            if room.next < head.next { return register(room) }
         }
-        rooms[name]?.state = .live
-        answerWaiting(name)
+        room.state = .live
+        answerWaiting(in: room)
     }
 
     /// Returns the message that tells hubs that the room has a new epoch, and where the old one ended. The new epoch
@@ -333,6 +343,6 @@ final class RelayedRooms {
             sharesHistory: room.nextEpoch == reply.head.epoch
                 || reply.lineage.leads(from: Position(epoch: room.epoch, offset: room.next - 1))
         )
-        return .roomReset(reply.room, change)
+        return .roomReset(room.name, change)
     }
 }

@@ -75,7 +75,7 @@ final class RoomCleaner {
     /// room may be about to be deleted; the owner then answers `.busy`.
     func mayRegister(_ room: RoomName, onlyListens: Bool) -> Bool {
         if onlyListens, !owner.withState({ $0.contains(room) }) { return true }
-        return deletions.mayRegister(room, owner.state, owner.audience)
+        return owner.withState { deletions.mayRegister(room, $0, owner.audience) }
     }
 
     /// - Parameter isPressing: the partition is near its limit of rooms, or short of memory, so empty rooms are deleted

@@ -21,8 +21,8 @@ final class RoomRelay: Relay {
     }
 
     private enum Question {
-        /// Registers a room, and asks for the messages since it was last live.
-        case registration(FetchRequest)
+        /// Registers a room. It is never repeated: `RelayedRooms` makes a new one.
+        case registration(RoomName)
         case fetch(FetchRequest, hub: Int, RoomRequest.Fetch)
         /// Answered when the owner has noted the room's number of subscribers. The number is read each time the request
         /// is sent, because an older one would overwrite what the owner has learned since.
@@ -336,9 +336,11 @@ final class RoomRelay: Relay {
 
     func unregister(_ name: RoomName, hub: Int, count: Int32) { rooms.unregister(name, hub: hub, count: count) }
 
-    /// Keeps a registration until it is answered or cancelled. Returns the token with which to send it.
-    func addRegistration(_ request: FetchRequest) -> UInt64 {
-        requests.add(.registration(request), until: .distantFuture)
+    func newRegistrationToken() -> UInt64 { requests.newToken() }
+
+    /// Keeps a registration that was sent until it is answered, cancelled or stale.
+    func awaitRegistration(_ token: UInt64, of room: RoomName) {
+        requests.keep(.registration(room), as: token, at: now)
     }
 
     func cancelRegistration(_ token: UInt64) { requests.remove(token) }
@@ -400,11 +402,11 @@ final class RoomRelay: Relay {
     }
 
     /// Sends a kept request if there is an owner. An owner on this shard answers within the call.
-    func send(request token: UInt64) {
+    private func send(request token: UInt64) {
         guard let owner, let question = requests[token] else { return }
         requests.noteSent(token, at: now)
         switch question {
-        case .registration(var request), .fetch(var request, _, _):
+        case .fetch(var request, _, _):
             request.token = token
             context.send(.fetch(request), to: owner)
         case .counts(let name, _, _):
@@ -412,7 +414,7 @@ final class RoomRelay: Relay {
             context.send(.subscribers(partition, token: token, [count]), to: owner)
         case .receipt: context.send(.subscribers(partition, token: token, []), to: owner)
         case .patterns: send(.patternChanges(partition, token: token, patterns.whole(at: now)))
-        case .announce, .offer: assertionFailure("a message is sent only once")
+        case .registration, .announce, .offer: assertionFailure("it is sent only once")
         case .channels(let query, _, _): context.send(.channelQuery(partition, token: token, query), to: owner)
         }
     }
@@ -423,9 +425,9 @@ final class RoomRelay: Relay {
         defer { if hasTimedOut { dropUnwantedMessages() } }
         for token in tokens where requests.isStale(token, after: context.settings.resendAfter, at: now) {
             switch requests[token] {
-            case .registration(let request)?:
+            case .registration(let room)?:
                 requests.remove(token)
-                rooms.registrationTimedOut(token, of: request.room)
+                rooms.registrationTimedOut(token, of: room)
             case .announce?, .offer?:
                 // It is never repeated, and it or its answer may only be waiting for a full link.
                 guard requests.isOverdue(token, at: now) else { continue }
@@ -453,6 +455,8 @@ final class RoomRelay: Relay {
         case .registration?:
             requests.remove(reply.token)
             rooms.registrationAnswered(by: reply)
+        // An owner on this shard answers a registration before it is kept.
+        case nil: rooms.registrationAnswered(by: reply)
         case .fetch(_, let hub, let fetch)?:
             if case .notOwner = reply.status { return requests.noteUnsent(reply.token) }
             requests.remove(reply.token)

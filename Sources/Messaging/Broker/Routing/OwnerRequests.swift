@@ -29,9 +29,20 @@ struct OwnerRequests<Question> {
     subscript(token: UInt64) -> Question? { rows[token]?.question }
 
     mutating func add(_ question: Question, until deadline: Instant, atMost limit: Instant? = nil) -> UInt64 {
+        let token = newToken()
+        rows[token] = Row(question: question, deadline: deadline, limit: limit ?? deadline)
+        return token
+    }
+
+    /// For a request that is only added, by `keep`, if it is not answered at once.
+    mutating func newToken() -> UInt64 {
         defer { nextToken += 1 }
-        rows[nextToken] = Row(question: question, deadline: deadline, limit: limit ?? deadline)
         return nextToken
+    }
+
+    /// Adds a request without a deadline that has just been sent.
+    mutating func keep(_ question: Question, as token: UInt64, at now: Instant) {
+        rows[token] = Row(question: question, deadline: .distantFuture, limit: .distantFuture, sentAt: now)
     }
 
     mutating func remove(_ token: UInt64) { rows[token] = nil }
