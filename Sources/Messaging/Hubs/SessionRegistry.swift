@@ -27,6 +27,8 @@ final class SessionRegistry {
 
     private static let searchMax = 32
     private static let roomsPerTick = 2048
+    /// A new room takes over the empty live list of its slot if that is as small as its own would be.
+    private static let reusedCapacity = 6
 
     init(nodeSubscriptions: (any BoundedCount)?) { subscriptions = ShardCount(partOf: nodeSubscriptions) }
 
@@ -37,20 +39,23 @@ final class SessionRegistry {
         var isClosing = false
         private(set) var subscriptions = ShortList<Subscription>()
 
-        @inline(__always) func search(_ room: HubRoomID) -> Int? { subscriptions.firstIndex { $0.room == room } }
+        @inline(__always) func search(_ room: HubRoomID) -> Int? {
+            // The latest subscription is the most likely to be asked for.
+            for row in subscriptions.indices.reversed() where subscriptions[row].room == room { return row }
+            return nil
+        }
 
         subscript(_ row: Int) -> Subscription {
             @inline(__always) get { subscriptions[row] }
             @inline(__always) _modify { yield &subscriptions[row] }
         }
 
-        mutating func add(_ subscription: Subscription) { subscriptions.append(subscription) }
+        mutating func add(_ subscription: consuming Subscription) { subscriptions.append(subscription) }
 
         /// The last subscription takes the place of the removed one.
-        mutating func remove(at row: Int) -> Subscription {
-            var removed = subscriptions.remove(at: subscriptions.count - 1)
-            if row < subscriptions.count { swap(&removed, &subscriptions[row]) }
-            return removed
+        mutating func remove(at row: Int) {
+            let last = subscriptions.remove(at: subscriptions.count - 1)
+            if row < subscriptions.count { subscriptions[row] = last }
         }
     }
 
@@ -85,15 +90,19 @@ final class SessionRegistry {
         var next: UInt64 = 0
         @Sparse private var window: Window?
 
-        init(room: HubRoomID, serial: UInt32, options: SubscribeOptions) {
+        @inline(__always) init(room: HubRoomID, serial: UInt32, options: SubscribeOptions) {
             self.room = room
             self.serial = serial
             folding = options.isFolded ? .pending : .off
-            window = options.ackWindow.map { Window(size: $0, consumer: NamedConsumer(options)) }
+            if let size = options.ackWindow { window = Window(size: size, consumer: NamedConsumer(options)) }
         }
 
-        var ackWindow: UInt32? { window?.size }
-        var consumer: NamedConsumer? { window?.consumer }
+        fileprivate mutating func place(_ mode: Mode, liveRow: Int32 = -1) {
+            (self.mode, self.liveRow) = (mode, liveRow)
+        }
+
+        var ackWindow: UInt32? { $window??.size }
+        var consumer: NamedConsumer? { $window??.consumer }
         /// Always 0 without a window, like `settled`.
         var acknowledged: UInt64 {
             get { window?.acknowledged ?? 0 }
@@ -115,7 +124,8 @@ final class SessionRegistry {
         }
     }
 
-    struct Room {
+    /// A class, so that no access copies it.
+    final class Room {
         /// Whether the room's owner knows that sessions here may have positions.
         enum Positions {
             /// Only Redis clients have subscribed to what may be a plain channel.
@@ -150,7 +160,7 @@ final class SessionRegistry {
         /// The session slots with their own positions.
         fileprivate(set) var behind: [UInt32] = []
         /// Subscriptions that start when the room's live position is known.
-        fileprivate var waiting: [PendingSubscribe] = []
+        fileprivate var waiting = ShortList<PendingSubscribe>()
         /// The slot is in `tickList`.
         fileprivate var needsTick = false
         /// The turn of the last `.broadcast`.
@@ -225,10 +235,6 @@ final class SessionRegistry {
 
     func session(_ slot: UInt32) -> SessionID { SessionID(slot: slot, generation: sessions[Int(slot)].generation) }
 
-    func rooms(of slot: UInt32, atMost count: Int) -> [HubRoomID] {
-        (0..<min(count, subscriptionCount(of: slot))).map { self[slot, $0].room }
-    }
-
     func subscriptionCount(of slot: UInt32) -> Int { sessions[Int(slot)].subscriptions.count }
 
     /// Returns the index of the session's subscription to the room.
@@ -256,8 +262,8 @@ final class SessionRegistry {
     }
 
     subscript(_ slot: UInt32, _ row: Int) -> Subscription {
-        _read { yield sessions[Int(slot)][row] }
-        _modify { yield &sessions[Int(slot)][row] }
+        @inline(__always) get { sessions[Int(slot)][row] }
+        @inline(__always) _modify { yield &sessions[Int(slot)][row] }
     }
 
     // MARK: Rooms
@@ -268,26 +274,23 @@ final class SessionRegistry {
 
     func room(named name: RoomName) -> HubRoomID? { ids[name] }
 
-    subscript(_ room: HubRoomID) -> Room {
-        _read { yield rooms[Int(room)] }
-        _modify { yield &rooms[Int(room)] }
-    }
+    subscript(_ room: HubRoomID) -> Room { @inline(__always) get { rooms[Int(room)] } }
 
     /// Adds a room for its first subscriber. The room is removed with its last one.
     func add(_ room: Room) -> HubRoomID {
-        precondition(ids[room.name] == nil, "the room already has a slot")
         let id: HubRoomID
         if let free = freeRooms.popLast() {
             id = free
-            assert(rooms[Int(free)].subscribers == 0, "a free slot has no subscribers")
-            let needsTick = rooms[Int(free)].needsTick
-            rooms[Int(free)] = room
-            rooms[Int(free)].needsTick = needsTick
+            let former = exchange(&rooms[Int(free)], with: room)
+            assert(former.subscribers == 0, "a free slot has no subscribers")
+            room.needsTick = former.needsTick
+            if former.live.capacity <= Self.reusedCapacity { swap(&room.live, &former.live) }
         } else {
             id = HubRoomID(rooms.count)
             rooms.append(room)
         }
-        ids[room.name] = id
+        let other = ids.updateValue(id, forKey: room.name)
+        precondition(other == nil, "the room already has a slot")
         changedRooms?.append(room.name)
         return id
     }
@@ -325,9 +328,8 @@ final class SessionRegistry {
         rooms[Int(room)].waiting.contains { $0.options.deadline <= now }
     }
 
-    func takeWaiting(in room: HubRoomID) -> [PendingSubscribe] {
-        defer { rooms[Int(room)].waiting = [] }
-        return rooms[Int(room)].waiting
+    func takeWaiting(in room: HubRoomID) -> ShortList<PendingSubscribe> {
+        exchange(&rooms[Int(room)].waiting, with: ShortList())
     }
 
     var hasDeferred: Bool { !deferred.isEmpty }
@@ -349,13 +351,15 @@ final class SessionRegistry {
     /// Returns false if the node has `limit` subscriptions. Otherwise, `subscribe` must follow.
     func reserveSubscription(limit: Int) -> Bool { subscriptions.increment(upTo: limit) }
 
-    func subscribe(_ slot: UInt32, _ subscription: Subscription) {
+    /// Returns the subscription's row.
+    @discardableResult
+    func subscribe(_ slot: UInt32, _ subscription: consuming Subscription) -> Int {
         precondition(row(slot, subscription.room) == nil, "the session is already subscribed")
-        sessions[Int(slot)].add(subscription)
         rooms[Int(subscription.room)].subscribers += 1
-        let last = subscriptionCount(of: slot) - 1
-        guard last >= Self.searchMax else { return }
-        for row in (last == Self.searchMax ? 0 : last)...last { addToIndex(slot, row) }
+        let last = subscriptionCount(of: slot)
+        sessions[Int(slot)].add(subscription)
+        if last >= Self.searchMax { for row in (last == Self.searchMax ? 0 : last)...last { addToIndex(slot, row) } }
+        return last
     }
 
     private func addToIndex(_ slot: UInt32, _ row: Int) {
@@ -363,8 +367,8 @@ final class SessionRegistry {
         indexes[slot, default: [:]][room] = row
     }
 
-    private func removeSubscription(_ slot: UInt32, _ row: Int) -> HubRoomID {
-        let room = sessions[Int(slot)].remove(at: row).room
+    private func removeSubscription(_ slot: UInt32, _ row: Int, to room: HubRoomID) {
+        sessions[Int(slot)].remove(at: row)
         let count = subscriptionCount(of: slot)
         if count > Self.searchMax {
             indexes[slot]?[room] = nil
@@ -376,7 +380,6 @@ final class SessionRegistry {
             indexes[slot]?.count ?? 0 == (count > Self.searchMax ? count : 0),
             "an index has all of a session's rooms"
         )
-        return room
     }
 
     /// Replaces a subscription with another one to the same room.
@@ -389,16 +392,18 @@ final class SessionRegistry {
 
     /// Returns true if this was the room's last subscription. The room's slot is then free.
     func unsubscribe(_ slot: UInt32, _ row: Int) -> Bool {
+        let id = self[slot, row].room
         detach(slot, row)
-        let room = removeSubscription(slot, row)
-        dropPending(slot, in: room)
-        rooms[Int(room)].subscribers -= 1
-        precondition(rooms[Int(room)].startedCount <= rooms[Int(room)].subscribers, "a room lists a former subscriber")
+        removeSubscription(slot, row, to: id)
+        dropPending(slot, in: id)
+        let room = self[id]
+        room.subscribers -= 1
+        precondition(room.startedCount <= room.subscribers, "a room lists a former subscriber")
         subscriptions.decrement()
-        guard rooms[Int(room)].subscribers == 0 else { return false }
-        ids[rooms[Int(room)].name] = nil
-        changedRooms?.append(rooms[Int(room)].name)
-        freeRooms.append(room)
+        guard room.subscribers == 0 else { return false }
+        ids.removeValue(forKey: room.name)
+        changedRooms?.append(room.name)
+        freeRooms.append(id)
         assert(ids.count + freeRooms.count == rooms.count, "each slot has a room or is free")
         return true
     }
@@ -407,41 +412,37 @@ final class SessionRegistry {
         assert(!hasPendingBroadcast(in: self[slot, row].room), "the session would receive an earlier message")
         assert(self[slot, row].ackWindow == nil, "broadcasts would bypass the acknowledgement window")
         detach(slot, row)
-        let room = Int(sessions[Int(slot)][row].room)
-        sessions[Int(slot)][row].mode = .live
-        sessions[Int(slot)][row].liveRow = Int32(rooms[room].live.count)
-        rooms[room].live.append(slot)
+        let room = self[self[slot, row].room]
+        self[slot, row].place(.live, liveRow: Int32(room.live.count))
+        room.live.append(slot)
     }
 
     func makeBehind(_ slot: UInt32, _ row: Int) {
         detach(slot, row)
-        let room = Int(sessions[Int(slot)][row].room)
-        sessions[Int(slot)][row].mode = .behind
-        rooms[room].behind.append(slot)
-        assert(rooms[room].startedCount <= rooms[room].subscribers, "a subscription is in at most one list")
-        scheduleTick(HubRoomID(room))
+        let id = self[slot, row].room
+        self[slot, row].place(.behind)
+        self[id].behind.append(slot)
+        assert(self[id].startedCount <= self[id].subscribers, "a subscription is in at most one list")
+        scheduleTick(id)
     }
 
-    /// Removes the subscription from the list that it is in.
+    /// Removes the subscription from the list that it is in. The caller then places, replaces or removes it.
     private func detach(_ slot: UInt32, _ row: Int) {
-        let subscription = sessions[Int(slot)][row]
-        let room = Int(subscription.room)
-        switch subscription.mode {
+        let subscription = self[slot, row]
+        let (id, mode, hole) = (subscription.room, subscription.mode, subscription.liveRow)
+        switch mode {
         case .starting: return
         case .live:
-            let hole = Int(subscription.liveRow)
-            precondition(rooms[room].live[hole] == slot, "the live list and the session disagree")
-            let moved = rooms[room].live.removeLast()
-            if moved != slot {
-                rooms[room].live[hole] = moved
-                guard let other = self.row(moved, subscription.room) else { preconditionFailure("not subscribed") }
-                sessions[Int(moved)][other].liveRow = Int32(hole)
-            }
+            let room = self[id]
+            precondition(room.live[Int(hole)] == slot, "the live list and the session disagree")
+            let moved = room.live.removeLast()
+            guard moved != slot else { return }
+            room.live[Int(hole)] = moved
+            guard let other = self.row(moved, id) else { preconditionFailure("not subscribed") }
+            self[moved, other].liveRow = hole
         case .behind:
-            assert(rooms[room].behind.contains(slot), "a subscription that is behind is in its room's list")
-            rooms[room].behind.removeAll { $0 == slot }
+            assert(self[id].behind.contains(slot), "a subscription that is behind is in its room's list")
+            self[id].behind.removeAll { $0 == slot }
         }
-        sessions[Int(slot)][row].mode = .starting
-        sessions[Int(slot)][row].liveRow = -1
     }
 }

@@ -28,7 +28,11 @@ final class Departures {
     }
 
     func remove(_ slot: UInt32, from room: HubRoomID) {
-        guard let row = registry.row(slot, room) else { return }
+        if let row = registry.row(slot, room) { remove(slot, row: row) }
+    }
+
+    private func remove(_ slot: UInt32, row: Int) {
+        let room = registry[slot, row].room
         presence.leave(slot, room: room)
         if registry[slot, row].consumer != nil {
             // The consumer may continue on another node at once.
@@ -58,14 +62,17 @@ final class Departures {
     private func leaveRooms(_ session: SessionID) {
         budget.perform(.departures) { [unowned self] _ in
             precondition(registry.isOpen(session), "a slot was freed before its session had left all rooms")
-            let rooms = registry.rooms(of: session.slot, atMost: 512)
-            for room in rooms { remove(session.slot, from: room) }
+            var count = 0
+            while count < 512, case let rows = registry.subscriptionCount(of: session.slot), rows > 0 {
+                remove(session.slot, row: rows - 1)
+                count += 1
+            }
             if registry.subscriptionCount(of: session.slot) > 0 {
                 leaveRooms(session)
             } else {
                 registry.close(session)
             }
-            return 2 * rooms.count
+            return 2 * count
         }
     }
 }

@@ -43,28 +43,28 @@ final class RoomRegistrations {
         confirm(room, head: head, isLive: true, formerEpochs: [])
     }
 
-    private func confirm(_ room: HubRoomID, head: RoomHead, isLive: Bool, formerEpochs: [HubMessage.FormerEpoch]) {
-        let name = registry[room].name
-        if registry[room].isLive {
+    private func confirm(_ id: HubRoomID, head: RoomHead, isLive: Bool, formerEpochs: [HubMessage.FormerEpoch]) {
+        let room = registry[id]
+        if room.isLive {
             // If the hub leaves a room and returns at once, it takes the answer to its first registration for that to
             // the second. The relay has started over meanwhile, and does not report what happened in between.
-            guard router.route == .cluster, registry[room].isStored, head.next != 0 else { return }
-            guard head.epoch == registry[room].epoch else { return restart(name, at: head) }
-            guard head.next > registry[room].next else { return }
+            guard router.route == .cluster, room.isStored, head.next != 0 else { return }
+            guard head.epoch == room.epoch else { return restart(room.name, at: head) }
+            guard head.next > room.next else { return }
         }
-        if registry[room].isStored, head.next == 0 {
+        if room.isStored, head.next == 0 {
             // This answers a registration from before the room became stored.
-            return registerAgain(room)
+            return registerAgain(id)
         }
-        let hasPositions = registry[room].isStored && registry[room].startedCount > 0
-        if hasPositions, !rejoin(room, at: head) { return restart(name, at: head) }
-        registry[room].isLive = isLive
-        registry[room].epoch = head.epoch
-        registry[room].formerEpochs = formerEpochs
-        registry[room].next = head.next
-        registry[room].advancedAt = context.now
-        if hasPositions { delivery.resume(name, epoch: head.epoch, next: head.next) }
-        subscribes.startWaiting(in: room)
+        let hasPositions = room.isStored && room.startedCount > 0
+        if hasPositions, !rejoin(id, at: head) { return restart(room.name, at: head) }
+        room.isLive = isLive
+        room.epoch = head.epoch
+        room.formerEpochs = formerEpochs
+        room.next = head.next
+        room.advancedAt = context.now
+        if hasPositions { delivery.resume(room.name, epoch: head.epoch, next: head.next) }
+        subscribes.startWaiting(in: id)
     }
 
     /// A stored room was registered again while its sessions kept their positions, as happens during a takeover. Live

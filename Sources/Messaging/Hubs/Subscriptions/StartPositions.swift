@@ -104,8 +104,8 @@ final class StartPositions {
     }
 
     private func chooseStart(for request: PendingSubscribe, row: Int, cursor: UInt64?, ofFormerEpoch: Bool = false) {
-        let (epoch, formerEpochs) = (registry[request.room].epoch, registry[request.room].formerEpochs)
-        let head = registry[request.room].next - 1
+        let room = registry[request.room]
+        let (epoch, head) = (room.epoch, room.next - 1)
         var start: Start
         if let cursor {
             // A cursor is stored with the messages, so all messages up to it have survived. Later ones may be lost.
@@ -115,12 +115,12 @@ final class StartPositions {
             let known = request.options.recover.flatMap { $0.epoch == epoch ? $0.boundedOffset : nil } ?? 0
             start = known >= max(head, 1) ? Start(offset: known, wasRecovering: true) : .latest(head)
         } else if let wanted = request.options.recover {
-            let hasMissedNothing = formerEpochs.contains { $0.epoch == wanted.epoch && wanted.offset <= $0.end }
+            let hasMissedNothing = room.formerEpochs.contains { $0.epoch == wanted.epoch && wanted.offset <= $0.end }
             // A lost change would give its message an earlier version again, which a folded subscription has skipped.
             // So would a change that a standby has yet to copy.
             if request.options.isFolded, context.writeRefusal != nil, wanted.offset > 0 {
                 start = .newEpoch
-            } else if head == 0, context.writeRefusal != nil, router.mayBePlainChannel(registry[request.room].name) {
+            } else if head == 0, context.writeRefusal != nil, router.mayBePlainChannel(room.name) {
                 // A standby cannot tell whether its primary has passed on messages without storing them.
                 start = .newEpoch
             } else if wanted.epoch == 0 || wanted.epoch == epoch || hasMissedNothing && !request.options.isFolded {
@@ -132,9 +132,9 @@ final class StartPositions {
             start = Start(offset: 0, wasRecovering: false)
         } else if let change = request.options.renewed {
             let last = change.newAfter
-            let end = last.epoch == epoch ? head : formerEpochs.first { $0.epoch == last.epoch }?.end
+            let end = last.epoch == epoch ? head : room.formerEpochs.first { $0.epoch == last.epoch }?.end
             // If the history has restarted again, the messages of its new epoch are newer than the client's last one.
-            let offset = end.map { min($0, last.offset) } ?? formerEpochs.last?.end ?? 0
+            let offset = end.map { min($0, last.offset) } ?? room.formerEpochs.last?.end ?? 0
             start = Start(offset: min(offset, head), wasRecovering: false, formerPosition: end == nil ? last : nil)
             if !change.sharesHistory { start.gap = .unknown }
         } else {
@@ -192,7 +192,7 @@ final class StartPositions {
 
     /// Replies to the client and starts delivery, unless a cursor has to be stored first.
     private func finish(_ request: PendingSubscribe, row: Int, at start: Start) {
-        let (slot, room) = (request.session.slot, request.room)
+        let (slot, room) = (request.session.slot, registry[request.room])
         let (consumer, window) = (registry[slot, row].consumer, registry[slot, row].ackWindow)
         if consumer != nil, let refusal = context.writeRefusal { return departures.refuse(request, with: refusal) }
         guard start.hasCursor || consumer == nil else { return storeCursor(for: request, row: row, at: start) }
@@ -206,15 +206,17 @@ final class StartPositions {
             next = start.offset + 2
         }
         assert(start.acknowledged <= start.offset, "nothing after the start is acknowledged")
-        context.renewals.remove(request.session, in: registry[room].name)
+        context.renewals.remove(request.session, in: room.name)
         registry[slot, row].next = next
         if let head = start.foldedHead { registry[slot, row].folding = Folding(next: next, head: head) }
-        registry[slot, row].settled = start.offset
-        registry[slot, row].acknowledged = start.acknowledged
+        if window != nil {
+            registry[slot, row].settled = start.offset
+            registry[slot, row].acknowledged = start.acknowledged
+        }
         var result = SubscribeResult(
-            room: room,
+            room: request.room,
             isStored: true,
-            epoch: registry[room].epoch,
+            epoch: room.epoch,
             offset: start.offset,
             publications: publications,
             // Stock SDKs ignore a gap notice, but report a failed recovery.
@@ -223,10 +225,10 @@ final class StartPositions {
             gap: start.gap
         )
         result.failedAttempts = failedAttempts
-        context.emit(.subscribed(request.token, registry[room].name, .success(result)))
+        context.emit(.subscribed(request.token, room.name, .success(result)))
         if start.gap != nil { context.countGap() }
         let isFolding = registry[slot, row].folding == .pending
-        if next == registry[room].next, window == nil, !isFolding, !registry.hasPendingBroadcast(in: room) {
+        if next == room.next, window == nil, !isFolding, !registry.hasPendingBroadcast(in: request.room) {
             registry.makeLive(slot, row)
         } else {
             registry.makeBehind(slot, row)

@@ -101,10 +101,7 @@ final class SubscribeQueue {
     }
 
     private func start(_ token: RequestToken, _ name: RoomName, _ options: SubscribeOptions) {
-        subscribes.subscribe(token, to: name, options: options)
-        guard let (room, row) = registry.subscription(of: token.session, to: name),
-            registry[token.session.slot, row].mode == .starting
-        else { return }
+        guard let room = subscribes.subscribe(token, to: name, options: options) else { return }
         window.append((token.session, room, context.now + SubscribeQueue.timeInWindow))
     }
 

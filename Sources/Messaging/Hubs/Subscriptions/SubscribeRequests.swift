@@ -1,11 +1,18 @@
 import Primitives
 import Rooms
 
-/// A subscribe request that was accepted but has no reply yet.
-struct PendingSubscribe {
+/// A subscribe request that was accepted but has no reply yet. It waits in one place at a time, and is a class so that
+/// moving on does not copy it.
+final class PendingSubscribe {
     let token: RequestToken
     let room: HubRoomID
-    var options: SubscribeOptions
+    fileprivate(set) var options: SubscribeOptions
+
+    init(token: RequestToken, room: HubRoomID, options: SubscribeOptions) {
+        self.token = token
+        self.room = room
+        self.options = options
+    }
 
     var session: SessionID { token.session }
     var hasPosition: Bool { options.renewed != nil || options.recover != nil }
@@ -46,34 +53,51 @@ final class SubscribeRequests {
 
     // MARK: Admission
 
-    func subscribe(_ token: RequestToken, to name: RoomName, options: SubscribeOptions) {
-        let session = token.session
-        guard registry.isOpen(session) else { return }
+    /// Returns the room if the session has a subscription to it that has yet to start.
+    func subscribe(_ token: RequestToken, to name: RoomName, options: SubscribeOptions) -> HubRoomID? {
+        guard registry.isOpen(token.session) else { return nil }
+        guard let room = add(token, to: name, options), let row = registry.row(of: token.session, in: room) else {
+            return nil
+        }
+        return registry[token.session.slot, row].mode == .starting ? room : nil
+    }
+
+    /// Returns nil if a limit keeps the session out of the room.
+    private func add(_ token: RequestToken, to name: RoomName, _ options: SubscribeOptions) -> HubRoomID? {
         func fail(_ error: RequestError) { context.emit(.subscribed(token, name, .failure(error))) }
-        if let (room, row) = registry.subscription(of: session, to: name) {
-            guard options.takesOver else { return fail(.alreadySubscribed) }
-            return replace(row: row, with: accept(token, in: room, options))
+        let known = registry.room(named: name)
+        if let known, let row = registry.row(token.session.slot, known) {
+            if options.takesOver {
+                replace(row: row, with: accept(token, in: known, options))
+            } else {
+                fail(.alreadySubscribed)
+            }
+            return known
         }
         if Growth.subscription.isRefused(at: context.memory), !name.isHidden, !ConsumerName.isInternal(options.consumer)
         {
-            return fail(.noMemory(.subscription))
+            fail(.noMemory(.subscription))
+            return nil
         }
-        // Reaching the node's limit is not this client's fault, and the condition is temporary.
-        guard registry.reserveSubscription(limit: context.settings.maxSubscriptions) else { return fail(.busy) }
-        let known = registry.room(named: name)
+        guard registry.reserveSubscription(limit: context.settings.maxSubscriptions) else {
+            // Reaching the node's limit is not this client's fault, and the condition is temporary.
+            fail(.busy)
+            return nil
+        }
         let request = accept(token, in: known ?? addRoom(name), options)
-        registry.subscribe(session.slot, makeSubscription(for: request))
+        let row = registry.subscribe(token.session.slot, makeSubscription(for: request))
         if known == nil {
             if options.isCounted, router.mayBePlainChannel(name) { registry[request.room].positions = .unneeded }
             router.register(request.room)
         } else if !options.isCounted {
             counts.markChanged(request.room)
         }
-        admit(request)
+        admit(request, row: row)
+        return request.room
     }
 
     private func accept(_ token: RequestToken, in room: HubRoomID, _ options: SubscribeOptions) -> PendingSubscribe {
-        var request = PendingSubscribe(token: token, room: room, options: options)
+        let request = PendingSubscribe(token: token, room: room, options: options)
         request.options.renewed = context.renewals.begin(token.session, in: registry[room].name)
         guard let renewed = request.options.renewed, options.recover != nil else { return request }
         if renewed.cause == .stored, options.ackWindow == nil, !options.isFolded {
@@ -95,14 +119,13 @@ final class SubscribeRequests {
             // The session still has to get this turn's messages as a live subscriber.
             return registry.deferToNextTurn(request)
         }
-        var request = request
         let hasPosition = request.options.recover != nil || request.options.fromBeginning
         if registry[request.room].isStored, former.mode != .starting, !hasPosition {
             let next = former.mode == .live ? registry[request.room].next : former.next
             request.options.recover = Position(epoch: registry[request.room].epoch, offset: next - 1)
         }
         registry.replace(request.session.slot, row, by: makeSubscription(for: request))
-        admit(request)
+        admit(request, row: row)
     }
 
     private func addRoom(_ name: RoomName) -> HubRoomID {
@@ -116,8 +139,7 @@ final class SubscribeRequests {
     }
 
     /// Sets the deadline of a request whose subscription is now in the registry.
-    private func admit(_ request: PendingSubscribe) {
-        var request = request
+    private func admit(_ request: PendingSubscribe, row: Int) {
         request.options.takesOver = false
         let deadline: Instant =
             switch request.options.timeout {
@@ -126,43 +148,46 @@ final class SubscribeRequests {
             case .endless: .distantFuture
             }
         request.options.deadline = min(request.options.deadline, deadline)
-        start(request)
+        start(request, row: row)
     }
 
     // MARK: Starting
 
-    /// Starts the subscription, or queues it for whatever it still needs.
     private func start(_ request: PendingSubscribe) {
-        let room = request.room
-        guard let row = registry.row(of: request.session, in: room) else { return }
+        if let row = registry.row(of: request.session, in: request.room) { start(request, row: row) }
+    }
+
+    /// Starts the subscription, or queues it for whatever it still needs.
+    private func start(_ request: PendingSubscribe, row: Int) {
+        let (id, room) = (request.room, registry[request.room])
         if request.options.takesOver { return replace(row: row, with: request) }
-        guard registry[room].isLive else { return registry.wait(request) }
-        if request.options.isFolded, let error = router.editRefusal(in: registry[room].name) {
+        guard room.isLive else { return registry.wait(request) }
+        if request.options.isFolded, let error = router.editRefusal(in: room.name) {
             return departures.refuse(request, with: error)
         }
-        if stranded.isUnserved(room), request.options.timeout == .brief, request.options.recover != nil {
+        if request.options.timeout == .brief, request.options.recover != nil, stranded.isUnserved(id) {
             // Other subscribers keep the room live here, but an SDK must not be told that it has caught up.
             return departures.refuse(request, with: .noQuorum)
         }
-        if request.options.isCounted, registry[room].subscribers > 1 {
-            return counts.report(room, for: request.token, options: request.options)
+        if request.options.isCounted, room.subscribers > 1 {
+            return counts.report(id, for: request.token, options: request.options)
         }
-        guard !registry.hasPendingBroadcast(in: room) else { return registry.deferToNextTurn(request) }
-        if registry[room].isStored, !request.options.isCounted, registry[room].positions != .granted {
-            if registry[room].positions == .unneeded { router.requestPositions(in: room) }
+        guard !registry.hasPendingBroadcast(in: id) else { return registry.deferToNextTurn(request) }
+        if room.isStored, !request.options.isCounted, room.positions != .granted {
+            if room.positions == .unneeded { router.requestPositions(in: id) }
             return registry.wait(request)
         }
-        if registry[room].isStored { return starts.find(for: request, row: row) }
+        if room.isStored { return starts.find(for: request, row: row) }
         // The room is about to become stored.
-        if context.stores(registry[room].name) { return registry.wait(request) }
+        if context.stores(room.name) { return registry.wait(request) }
         let renewed = request.options.renewed
-        if let renewed, hasMissedMessages(room, renewed.newAfter) { return registry.wait(request) }
+        if let renewed, hasMissedMessages(id, renewed.newAfter) { return registry.wait(request) }
         guard request.options.ackWindow == nil else { return departures.refuse(request, with: .notStored) }
         registry.makeLive(request.session.slot, row)
-        context.renewals.remove(request.session, in: registry[room].name)
+        context.renewals.remove(request.session, in: room.name)
         let wasRecovering = request.options.recover != nil || renewed != nil && renewed?.cause != .bestEffort
-        let result = SubscribeResult(room: room, isStored: false, epoch: 0, offset: 0, wasRecovering: wasRecovering)
-        context.emit(.subscribed(request.token, registry[room].name, .success(result)))
+        let result = SubscribeResult(room: id, isStored: false, epoch: 0, offset: 0, wasRecovering: wasRecovering)
+        context.emit(.subscribed(request.token, room.name, .success(result)))
     }
 
     func startDeferred() {
@@ -170,7 +195,8 @@ final class SubscribeRequests {
     }
 
     func startWaiting(in room: HubRoomID) {
-        for request in registry.takeWaiting(in: room) { start(request) }
+        let waiting = registry.takeWaiting(in: room)
+        for index in waiting.indices { start(waiting[index]) }
     }
 
     /// Starts the subscription that the owner has counted. Returns false if none was waiting for this confirmation.
