@@ -78,7 +78,7 @@ package struct MessageBody: Equatable, Sendable {
         }
     }
 
-    package init(
+    @inline(__always) package init(
         payload: ArraySlice<UInt8>,
         isJSON: Bool = true,
         timeToLive: UInt64 = 0,
@@ -110,7 +110,8 @@ package struct MessageBody: Equatable, Sendable {
     static let removal: UInt8 = 64
     static let changing: UInt8 = 128
 
-    package func encode(into writer: inout ByteWriter) {
+    /// Inlined, so that a body which is made only to be encoded retains none of its parts.
+    @inline(__always) package func encode(into writer: inout ByteWriter) {
         var flags: UInt8 = 0
         if isJSON { flags |= MessageBody.json }
         if timeToLive > 0 { flags |= MessageBody.ttl }
@@ -127,17 +128,19 @@ package struct MessageBody: Equatable, Sendable {
             writer.write(flags & MessageBody.originated)
         }
         if let sender {
-            for part in [sender.user, sender.client, sender.info] { writer.writeBytes(part) }
+            writer.writeBytes(sender.user)
+            writer.writeBytes(sender.client)
+            writer.writeBytes(sender.info)
             if !sender.roomInfo.isEmpty { writer.writeBytes(sender.roomInfo) }
         }
         change?.encode(into: &writer)
         writer.writeRaw(payload)
     }
 
-    package func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: payload.count + tags.count + (key?.count ?? 0) + 12)
+    @inline(never) package func encoded() -> [UInt8] {
+        var writer = ByteWriter()
         encode(into: &writer)
-        return writer.bytes
+        return writer.take()
     }
 
     /// Encodes a body without options, directly from the payload's buffer.

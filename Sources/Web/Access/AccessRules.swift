@@ -49,7 +49,7 @@ package final class AccessRules: Equatable, Sendable {
     private let cursorSharers: Audience
     /// A backend has the last word on what the other rules allow, and decides what they leave to the default.
     private let hasSubscribeHook: Bool
-    let hasPublishHook: Bool
+    package let hasPublishHook: Bool
 
     /// An empty list of roles allows every user, or none with `deniesByDefault`. The defaults allow everything except
     /// reading another user's room.

@@ -61,6 +61,8 @@ package final class ClientEdge {
     private var drainNotices = DrainNotices()
     private var lastRequest: UInt32 = 0
     var pages = EncodedPages()
+    /// For the bodies of messages on their way to the broker.
+    var bodies = SlicePool()
     var date = HTTPDate()
     var lastRequestAt: Instant?
     private var hasDeferredInput = false

@@ -58,6 +58,8 @@ class ClientSession: SessionDefaults {
     var dialect: (any SessionProtocol)? { nil }
     /// The id by which other clients and backends know the connection.
     var connectionID: [UInt8] { extras.assignedID ?? edge.clientIDs.derived(from: id) }
+    /// The same for a message, which does not keep it.
+    var senderID: ArraySlice<UInt8> { connectionID[...] }
 
     final var edge: ClientEdge { connection.edge }
     private final var stream: any ByteStreamOutput { connection.stream }
@@ -100,10 +102,12 @@ class ClientSession: SessionDefaults {
     // MARK: Inbound
 
     /// Takes a complete message from the transport.
-    final func take(_ message: [UInt8], isBinary: Bool) {
+    final func take(_ message: ArraySlice<UInt8>, isBinary: Bool) {
         edge.metrics.messagesReceived += 1
         receive(message, isBinary: isBinary)
     }
+
+    final func take(_ message: [UInt8], isBinary: Bool) { take(message[...], isBinary: isBinary) }
 
     /// The size of the largest message that the transport may pass.
     final var messageLimit: Int { batchesCommands ? edge.context.limits.frameBytes : edge.context.limits.maxSize }

@@ -1,5 +1,6 @@
 import ClientProtocol
 import Hubs
+import Primitives
 import Rooms
 
 /// Translates the broker's errors for clients.
@@ -153,10 +154,23 @@ extension PublishRequest {
         ClientError(code: 108, message: "not supported: " + unsupported.joined(separator: ", "))
     }
 
-    func encodedBody(from sender: MessageBody.Sender? = nil, origin: MessageOrigin? = nil) -> ArraySlice<UInt8> {
+    /// - Parameter pool: suits a body that is only needed until the broker has it.
+    func encodedBody(from sender: MessageBody.Sender? = nil, origin: MessageOrigin? = nil, in pool: inout SlicePool)
+        -> ArraySlice<UInt8>
+    {
+        pool.write { write(from: sender, origin: origin, to: &$0) }
+    }
+
+    func encodedBody(from sender: MessageBody.Sender? = nil) -> ArraySlice<UInt8> {
+        var writer = ByteWriter()
+        write(from: sender, origin: nil, to: &writer)
+        return writer.take()[...]
+    }
+
+    private func write(from sender: MessageBody.Sender?, origin: MessageOrigin?, to writer: inout ByteWriter) {
         var body = MessageBody(payload: data, isJSON: !isBinary, timeToLive: timeToLive, tags: tags, sender: sender)
         body.origin = origin
-        return body.encoded()[...]
+        body.encode(into: &writer)
     }
 
     var producerStamp: ProducerStamp? {

@@ -23,7 +23,7 @@ class SessionDefaults {
     // MARK: Requests
 
     /// Handles a complete message of the client.
-    func receive(_ message: [UInt8], isBinary: Bool) {}
+    func receive(_ message: ArraySlice<UInt8>, isBinary: Bool) {}
     /// True if a message may hold many commands. `limits.max_size` then applies to each, which the protocol checks.
     var batchesCommands: Bool { false }
     /// True if the rest of a message waits until replies have been sent.

@@ -18,7 +18,7 @@ package enum EpochText {
     }
 
     /// The eight digits of 32 bits, in the order in which they are stored.
-    @inline(__always) private static func digits(of bits: UInt64) -> UInt64 {
+    @inline(__always) package static func digits(of bits: UInt64) -> UInt64 {
         let ones: UInt64 = 0x0101_0101_0101_0101
         var values = (bits | bits << 16) & 0x0000_FFFF_0000_FFFF
         values = (values | values << 8) & 0x00FF_00FF_00FF_00FF

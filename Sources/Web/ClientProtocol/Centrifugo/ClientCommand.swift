@@ -3,15 +3,15 @@ import Primitives
 /// A command of the Centrifugo client protocol v2. Its byte slices share the frame's storage, so copy whatever has to
 /// outlive the frame.
 package struct ClientCommand: Equatable, Sendable {
-    /// Indirect, because requests are large, and a command is passed on many times.
-    package indirect enum Method: Equatable, Sendable {
+    /// Requests that are larger than a publish are indirect, because a command is passed on many times.
+    package enum Method: Equatable, Sendable {
         /// The empty command `{}`, which answers the server's ping.
         case pong
-        case connect(ConnectRequest)
-        case subscribe(SubscribeRequest)
+        indirect case connect(ConnectRequest)
+        indirect case subscribe(SubscribeRequest)
         case unsubscribe(channel: ArraySlice<UInt8>)
         case publish(PublishRequest)
-        case history(HistoryRequest)
+        indirect case history(HistoryRequest)
         case presence(channel: ArraySlice<UInt8>, PageRequest = PageRequest())
         case presenceStats(channel: ArraySlice<UInt8>)
         case rpc(method: ArraySlice<UInt8>, data: ArraySlice<UInt8>)
@@ -22,11 +22,11 @@ package struct ClientCommand: Equatable, Sendable {
         /// A ping from the client, answered with an empty result. SDKs of protocol v2 no longer send it.
         case ping
         /// Our extension: the client has processed everything up to `position`.
-        case acknowledge(channel: ArraySlice<UInt8>, position: StreamPosition)
+        indirect case acknowledge(channel: ArraySlice<UInt8>, position: StreamPosition)
         /// Our extension: the client failed to process the message at `position`, and has processed all before it.
-        case refuse(channel: ArraySlice<UInt8>, position: StreamPosition, reason: ArraySlice<UInt8>)
+        indirect case refuse(channel: ArraySlice<UInt8>, position: StreamPosition, reason: ArraySlice<UInt8>)
         /// A malformed command. Reply with the error. `id` is 0 if it has no usable one.
-        case invalid(ClientError)
+        indirect case invalid(ClientError)
     }
 
     /// The maximum length of the reason in a `nack`, in bytes.
@@ -141,46 +141,6 @@ package struct AcknowledgementRequest: Equatable, Sendable {
     package var window: UInt32 = 0
     /// The cursor is shared by all users who set this flag. Otherwise it is private to the client's user.
     package var isShared = false
-}
-
-/// A publish from the client protocol or the server API. Missing members are empty or 0.
-package struct PublishRequest: Equatable, Sendable {
-    package var channel: ArraySlice<UInt8> = []
-    /// The payload: JSON, or decoded bytes if `isBinary` is true.
-    package var data: ArraySlice<UInt8> = []
-    /// The payload is not JSON.
-    package var isBinary = false
-    package var idempotencyKey: ArraySlice<UInt8> = []
-    package var producer: ProducerField?
-    /// The milliseconds after which the message expires. 0 means never.
-    package var timeToLive: UInt64 = 0
-    /// A JSON object of strings.
-    package var tags: ArraySlice<UInt8> = []
-    /// Nil: the message is published immediately. Only the server API has these members.
-    package var schedule: ScheduleFields?
-    /// The row of a keyed room that is set or removed. Nil for an ordinary publish.
-    package var key: [UInt8]?
-    package var isRemoval = false
-    /// Compare-and-set: where the row must have been set last. With offset 0, it must not exist.
-    package var expectedPosition: StreamPosition?
-    /// Nil unless the request changes an earlier message.
-    package var target: ChangeTarget?
-    /// Unsupported members that would change the meaning: other values of `type`, `delta`, `version`, `version_epoch`,
-    /// and `skip_history` if true.
-    package var unsupported: [StaticStringName] = []
-}
-
-extension PublishRequest {
-    /// A publish from a protocol that has no other fields. `data` is JSON.
-    package init(channel: ArraySlice<UInt8>, json data: ArraySlice<UInt8>) { self.init(channel: channel, data: data) }
-}
-
-/// `"producer": {"id": "…", "epoch": n, "seq": n}`: identifies a producer's publishes, to keep their order and to
-/// detect duplicates.
-package struct ProducerField: Equatable, Sendable {
-    package var id: ArraySlice<UInt8>
-    package var epoch: UInt64
-    package var sequence: UInt64
 }
 
 /// A request for a page of a channel's history.

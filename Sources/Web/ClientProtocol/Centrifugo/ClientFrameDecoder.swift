@@ -67,7 +67,11 @@ package struct ClientFrameDecoder {
 
     /// Returns the next command, or nil at the end of the frame. Must not be called again after an error.
     package mutating func next() throws(ClientFrameError) -> ClientCommand? {
-        guard frame.count > limits.command else { return try nextInPlace() }
+        try frame.count > limits.command ? nextOfLargeFrame() : nextInPlace()
+    }
+
+    @inline(never)
+    private mutating func nextOfLargeFrame() throws(ClientFrameError) -> ClientCommand? {
         guard let bytes = try skipCommand() else { return nil }
         let tooLarge = ClientFrameError.tooLarge(limit: limits.command)
         guard bytes.count - limits.roomBytes <= limits.command else { throw tooLarge }
@@ -126,15 +130,16 @@ package struct ClientFrameDecoder {
     }
 
     /// - Parameter isDelimited: a Protobuf command follows its length. Otherwise it is the whole frame.
+    @inline(__always)
     private mutating func nextInPlace(isDelimited: Bool = true) throws(ClientFrameError) -> ClientCommand? {
         if format == .protobuf, !isDelimited { return decode(protobuf: frame) }
         if format == .protobuf { return try nextProtobuf() }
-        // `withUnsafeBytes` does not support typed errors, so the error is returned as a value.
-        return try frame.withUnsafeBytes { raw -> Result<ClientCommand?, ClientFrameError> in
-            do throws(ClientFrameError) { return .success(try decode(raw)) } catch { return .failure(error) }
-        }.get()
+        return try frame.withUnsafeBufferPointer { bytes throws(ClientFrameError) in
+            try decode(UnsafeRawBufferPointer(bytes))
+        }
     }
 
+    @inline(never)
     private mutating func nextProtobuf() throws(ClientFrameError) -> ClientCommand? {
         var reader = ProtobufReader(frame.dropFirst(position))
         guard !reader.rest.isEmpty else {
@@ -187,7 +192,8 @@ private struct CommandReader {
     let limits: ClientProtocolLimits
     private var id: UInt64 = 0
     private var hasMembers = false
-    private var method: ClientCommand.Method?
+    private var method = ClientCommand.Method.pong
+    private var hasMethod = false
     private var isRepeated = false
     /// See `ClientProtocolLimits.roomBytes`.
     private(set) var roomBytes = 0
@@ -199,6 +205,7 @@ private struct CommandReader {
         hasMembers = true
         switch name {
         case "id": id = try reader.number(limit: UInt64(UInt32.max))
+        case "publish": set(.publish(try PublishRequest.read(&reader, limits: limits)))
         case "connect": set(.connect(try connect(&reader)))
         case "subscribe":
             var request = SubscribeRequest()
@@ -206,7 +213,6 @@ private struct CommandReader {
             requireChannel(request.channel, &reader)
             set(.subscribe(request))
         case "unsubscribe": set(.unsubscribe(channel: try onlyChannel(&reader)))
-        case "publish": set(.publish(try PublishRequest.read(&reader, limits: limits)))
         case "history": set(.history(try history(&reader)))
         case "presence": set(try presence(&reader))
         case "presence_stats": set(.presenceStats(channel: try onlyChannel(&reader)))
@@ -231,20 +237,24 @@ private struct CommandReader {
         }
     }
 
-    private mutating func set(_ new: ClientCommand.Method) {
-        if case .some = method { isRepeated = true }
+    @inline(__always)
+    private mutating func set(_ new: consuming ClientCommand.Method) {
+        if hasMethod { isRepeated = true }
+        hasMethod = true
         method = new
     }
 
-    func finish(isBad: Bool) -> ClientCommand {
+    @inline(__always)
+    consuming func finish(isBad: Bool) -> ClientCommand {
         guard hasMembers else { return ClientCommand(id: 0, method: .pong) }
         let id = UInt32(id)
         if case .send = method {
-            return ClientCommand(id: 0, method: isBad || isRepeated ? .invalid(.badRequest) : method!)
+            return ClientCommand(id: 0, method: isBad || isRepeated ? .invalid(.badRequest) : method)
         }
         guard id > 0 else { return .missingID }
         if isBad || isRepeated { return ClientCommand(id: id, method: .invalid(.badRequest)) }
-        return ClientCommand(id: id, method: method ?? .invalid(.methodNotFound))
+        guard hasMethod else { return ClientCommand(id: id, method: .invalid(.methodNotFound)) }
+        return ClientCommand(id: id, method: method)
     }
 
     private func requireChannel(_ channel: ArraySlice<UInt8>, _ reader: inout FieldReader) {

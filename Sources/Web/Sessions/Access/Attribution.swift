@@ -10,8 +10,9 @@ struct Attribution {
     /// Corrects what a client says about itself, in its tags and in its payload.
     ///
     /// - Parameter client: the id of the connection, here and below.
+    @inline(__always)
     func correct(_ request: inout PublishRequest, client: @autoclosure () -> [UInt8]) {
-        if !request.tags.isEmpty, reachesPusherClients(request) {
+        if request.mayHaveOptions, !request.tags.isEmpty, reachesPusherClients(request) {
             request.tags =
                 isTrusted(in: RoomName(request.channel))
                 ? PusherEvent.withoutSender(request.tags)
@@ -27,16 +28,17 @@ struct Attribution {
     }
 
     /// - Parameter roomInfo: the client's info in this room.
+    @inline(__always)
     func sender(
         of request: PublishRequest,
-        client: @autoclosure () -> [UInt8],
+        client: @autoclosure () -> ArraySlice<UInt8>,
         roomInfo: @autoclosure () -> [UInt8]
     ) -> MessageBody.Sender? {
         guard edge.namesSenders, !identity.isBackend else { return nil }
         if identity.hasProvenName, !identity.user.isEmpty {
             return MessageBody.Sender(
                 user: identity.user[...],
-                client: client()[...],
+                client: client(),
                 info: identity.info[...],
                 roomInfo: roomInfo()[...]
             )

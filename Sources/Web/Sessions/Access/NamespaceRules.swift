@@ -112,6 +112,7 @@ final class NamespaceIndex {
     func redelivery(_ row: Int32) -> RedeliveryRules? { self[row].settings.redelivery }
     func table(_ row: Int32) -> TableRules? { self[row].settings.table }
     func hooks(of room: RoomName) -> RoomHooks? { haveHooks ? self[row(of: room)].settings.hooks : nil }
+    func hasPublishHook(_ room: RoomName) -> Bool { haveHooks && self[row(of: room)].access.hasPublishHook }
     func rate(_ row: Int32) -> RateLimit? { self[row].rate }
 
     /// Returns the row of the namespace with the longest matching prefix.

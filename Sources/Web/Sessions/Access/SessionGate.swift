@@ -62,6 +62,9 @@ struct SessionGate {
     /// the same as `subscribe` and `publish`, without the cost of a callback.
     var mayAskHook: Bool { edge.namespaces.haveHooks || isWaiting }
 
+    /// The same for a publish in this room.
+    func mayAskHook(toPublishIn room: RoomName) -> Bool { edge.namespaces.hasPublishHook(room) || isWaiting }
+
     /// Obtains the grant that a subscription needs, if any. Pass it to `ClientSession.admit`, and then call `join`.
     func subscribe(to room: RoomName, data: ArraySlice<UInt8> = [], _ done: @escaping Done<RoomGrant?>) {
         decide(in: room, isRead: true, done) { consult(about: .subscribe(session.connection), in: room, data, $0) }
@@ -192,7 +195,7 @@ struct SessionGate {
 
     /// The sender of a message from this client.
     func sender(of message: PublishRequest) -> MessageBody.Sender? {
-        attribution.sender(of: message, client: session.connectionID, roomInfo: info(in: message.channel))
+        attribution.sender(of: message, client: session.senderID, roomInfo: info(in: message.channel))
     }
 
     private func info(in room: ArraySlice<UInt8>) -> [UInt8] {

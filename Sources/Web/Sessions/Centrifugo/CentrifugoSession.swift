@@ -71,7 +71,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
     }
 
     private final class PausedFrame {
-        let frame: Frame
+        var frame: Frame
 
         init(_ frame: Frame) { self.frame = frame }
     }
@@ -86,6 +86,9 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
     private var connects: UInt8 = 0
     private let randomID: (high: UInt64, low: UInt64)
     override var connectionID: [UInt8] { extras.assignedID ?? edge.clientIDs.connectionID(randomID.high, randomID.low) }
+    override var senderID: ArraySlice<UInt8> {
+        extras.assignedID?[...] ?? edge.clientIDs.passingConnectionID(randomID.high, randomID.low)
+    }
     /// The secret with which the client of an HTTP stream sends its commands. Nil for a WebSocket.
     var emulationKey: [UInt8]? { occasional?.emulationKey }
     /// Nil while it is blank.
@@ -183,26 +186,24 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         guard hasPausedInput, !isConnecting, mayRequest, let paused = changeOccasional({ $0.pausedFrame.take() }) else {
             return
         }
-        handle(paused.frame)
+        handle(&paused.frame)
     }
 
     override var batchesCommands: Bool { true }
 
-    override func receive(_ payload: [UInt8], isBinary: Bool) {
+    override func receive(_ payload: ArraySlice<UInt8>, isBinary: Bool) {
         guard isBinary == (format == .protobuf) else { return close(.inappropriateProtocol) }
-        let decoder = ClientFrameDecoder(payload[...], format: format, limits: edge.protocolLimits)
-        var frame = Frame(decoder: decoder, receivedAt: edge.now)
+        var frame = Frame(decoder: .init(payload, format: format, limits: edge.protocolLimits), receivedAt: edge.now)
         let excess = payload.count - edge.configuration.maxSize
         guard excess <= 0 || edge.largeInputs.cover(excess, of: connection, by: &frame.lease) else {
             return close(.largeInput)
         }
-        handle(frame)
+        handle(&frame)
     }
 
     /// Handles the commands of a frame until too many wait for their replies, and keeps the rest. Commands after the
     /// connect command wait for its reply, because that has to be the first one.
-    private func handle(_ frame: Frame) {
-        var frame = frame
+    private func handle(_ frame: inout Frame) {
         var share = frame.lease == nil ? Int.max : CentrifugoSession.commandsPerTick
         while !hasEnded {
             guard mayRequest, !isConnecting, share > 0 else {
@@ -214,6 +215,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
             do throws(ClientFrameError) {
                 guard let command = try frame.decoder.next() else { return }
                 handle(command, before: frame)
+                if frame.decoder.isAtEnd { return }
             } catch {
                 guard case .tooLarge(let limit) = error else { return close(.badRequest) }
                 return close(Disconnect(.messageTooBig(length: UInt64(limit + 1), limit: limit)))
@@ -221,10 +223,10 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         }
     }
 
-    private func handle(_ command: ClientCommand, before rest: Frame) {
+    private func handle(_ command: ClientCommand, before rest: borrowing Frame) {
         if case .pong = command.method { return heartbeat.noteAlive() }
         let id = command.id
-        if case .connect(let request) = command.method { return connect(id, request, before: rest) }
+        if case .connect(let request) = command.method { return connect(id, request, before: copy rest) }
         if case .invalid(let error) = command.method { return reply(id, error) }
         if case .refused = state { return }
         guard case .connected = state else { return close(.badRequest) }

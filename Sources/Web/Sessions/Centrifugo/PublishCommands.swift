@@ -41,12 +41,16 @@ struct PublishCommands: CommandHandler {
             return reply(id, error)
         }
         let token = RequestToken(session: session.id, command: UInt64(id) | form.tag)
-        guard session.gate.mayAskHook else {
+        guard session.gate.mayAskHook(toPublishIn: RoomName(request.channel)) else {
             do { accept(id, request, try session.gate.admit(publishing: request), mode, token) } catch {
                 reply(id, error.error)
             }
             return
         }
+        askHook(id, request, mode, token)
+    }
+
+    private func askHook(_ id: UInt32, _ request: PublishRequest, _ mode: TableCall.KeyMode, _ token: RequestToken) {
         session.gate.publish(request) { decision in
             switch decision {
             case .success(let admitted): accept(id, admitted.message, admitted.pass, mode, token)
@@ -86,35 +90,43 @@ struct PublishCommands: CommandHandler {
     private func submit(_ request: PublishRequest, _ pass: RoomPass, _ mode: TableCall.KeyMode, _ token: RequestToken)
         throws(ClientError)
     {
+        let sender = session.gate.sender(of: request)
         if let target = request.target {
-            let (sender, author) = (session.gate.sender(of: request), edge.policy.knownAuthor(identity))
+            let author = edge.policy.knownAuthor(identity)
             return edge.rooms.change(token, pass, request.command(changing: target, from: sender, by: author))
         }
-        guard request.key != nil, let rules = tableRules(of: request) else {
-            return edge.rooms.publish(
-                token,
-                pass,
-                body: request.encodedBody(from: session.gate.sender(of: request)),
-                producer: request.producerStamp,
-                idempotencyKey: request.idempotencyKey,
-                author: edge.policy.author(identity, of: request)
-            )
+        if request.key != nil, let rules = tableRules(of: request) {
+            return try change(row: request, from: sender, rules, pass, mode, token)
         }
-        // The client may have been unsubscribed while the hook was deciding.
-        var command = request.change(
-            try rowKey(of: request, rules),
-            mode,
-            rules,
-            from: session.gate.sender(of: request)
+        edge.rooms.publish(
+            token,
+            pass,
+            body: request.encodedBody(from: sender, in: &edge.bodies),
+            producer: request.producerStamp,
+            idempotencyKey: request.idempotencyKey,
+            author: edge.policy.author(identity, of: request)
         )
+    }
+
+    // MARK: Keyed rooms
+
+    @inline(never)
+    private func change(
+        row request: PublishRequest,
+        from sender: MessageBody.Sender?,
+        _ rules: TableRules,
+        _ pass: RoomPass,
+        _ mode: TableCall.KeyMode,
+        _ token: RequestToken
+    ) throws(ClientError) {
+        // The client may have been unsubscribed while the hook was deciding.
+        var command = request.change(try rowKey(of: request, rules), mode, rules, from: sender)
         if rules.clientKey == .client, let row = joinedRow(pass.room) { session.memberships[row].stay.insert(.keyed) }
         // Only backends may keep a key for longer than the namespace says.
         if rules.timeToLive > 0, request.timeToLive > rules.timeToLive { command.terms?.timeToLive = rules.timeToLive }
         command.author = edge.policy.author(identity, of: request)
         edge.rooms.change(token, pass, command)
     }
-
-    // MARK: Keyed rooms
 
     private func tableRules(of request: PublishRequest) -> TableRules? {
         edge.namespaces.table(edge.namespaces.row(of: RoomName(request.channel)))

@@ -5,6 +5,7 @@ import Primitives
 final class ClientIDs {
     private let context: EdgeContext
     private let run: RunID
+    private var passing = SlicePool()
     private lazy var seed = (high: context.loop.randomNumber(), low: context.loop.randomNumber())
 
     init(context: EdgeContext) {
@@ -23,28 +24,38 @@ final class ClientIDs {
         ClientIDs.uuid(high, run.embeddedInUUID(high: high, low: low))
     }
 
+    /// The same id, for a caller that does not keep it.
+    func passingConnectionID(_ high: UInt64, _ low: UInt64) -> ArraySlice<UInt8> {
+        ClientIDs.withUUID(high, run.embeddedInUUID(high: high, low: low)) { passing.copy($0) }
+    }
+
     /// Derives a stable id from the session id, for a connection that does not store one.
     func derived(from session: SessionID) -> [UInt8] {
         let number = UInt64(session.slot) << 32 | UInt64(session.generation)
         return connectionID(SplitMix64.mix(seed.high ^ number), SplitMix64.mix(seed.low ^ number))
     }
 
-    static func uuid(_ high: UInt64, _ low: UInt64) -> [UInt8] {
-        let digits: StaticString = "0123456789abcdef"
+    static func uuid(_ high: UInt64, _ low: UInt64) -> [UInt8] { withUUID(high, low) { [UInt8]($0) } }
+
+    @inline(__always)
+    private static func withUUID<R>(_ high: UInt64, _ low: UInt64, _ body: (UnsafeRawBufferPointer) -> R) -> R {
         let (high, low) = (high & ~0xF000 | 0x4000, low & ~(3 << 62) | 1 << 63)
-        var uuid = [UInt8](repeating: UInt8(ascii: "-"), count: 36)
-        uuid.withUnsafeMutableBytes { text in
-            func write(_ bits: UInt64, to places: Range<Int>) {
-                for place in places {
-                    text[place] = digits.utf8Start[Int(bits &>> (4 &* (places.upperBound &- 1 &- place)) & 15)]
-                }
+        var text = InlineArray<36, UInt8>(repeating: UInt8(ascii: "-"))
+        return withUnsafeMutableBytes(of: &text) { text in
+            func write(_ bits: UInt64, at first: Int, _ second: Int) {
+                let digits = EpochText.digits(of: bits & 0xFFFF_FFFF).littleEndian
+                text.storeBytes(
+                    of: UInt32(truncatingIfNeeded: digits).littleEndian,
+                    toByteOffset: first,
+                    as: UInt32.self
+                )
+                text.storeBytes(of: UInt32(digits >> 32).littleEndian, toByteOffset: second, as: UInt32.self)
             }
-            write(high >> 32, to: 0..<8)
-            write(high >> 16, to: 9..<13)
-            write(high, to: 14..<18)
-            write(low >> 48, to: 19..<23)
-            write(low, to: 24..<36)
+            write(high >> 32, at: 0, 4)
+            write(high, at: 9, 14)
+            write(low >> 32, at: 19, 24)
+            write(low, at: 28, 32)
+            return body(UnsafeRawBufferPointer(text))
         }
-        return uuid
     }
 }

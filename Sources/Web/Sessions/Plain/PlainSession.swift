@@ -46,14 +46,14 @@ final class PlainSession: ClientSession, SessionProtocol {
 
     // MARK: Messages
 
-    override func receive(_ payload: [UInt8], isBinary: Bool) {
+    override func receive(_ payload: ArraySlice<UInt8>, isBinary: Bool) {
         guard !isBinary else {
             return close(Disconnect(code: CloseCode.unsupportedData.rawValue, reason: "text frames only"))
         }
-        let message: PlainMessage
+        let message: ClientProtocol.PlainMessage
         let id: ArraySlice<UInt8>
         do throws(JSONError) {
-            (message, id) = try PlainMessage.decode(payload[...], limits: edge.protocolLimits)
+            (message, id) = try ClientProtocol.PlainMessage.decode(payload, limits: edge.protocolLimits)
         } catch {
             edge.diagnostics.answered(self, with: "malformed message")
             let reason = "invalid JSON at " + payload.withUnsafeBytes { error.text(in: $0) }
@@ -91,7 +91,7 @@ final class PlainSession: ClientSession, SessionProtocol {
         _ content: ArraySlice<UInt8>,
         _ user: ArraySlice<UInt8>,
         _ room: ArraySlice<UInt8>?,
-        _ extras: [PlainMessage.Extra],
+        _ extras: [ClientProtocol.PlainMessage.Extra],
         _ id: ArraySlice<UInt8>
     ) {
         let target = room.map(RoomName.init) ?? RoomName(edge.configuration.broadcastRoom)
@@ -110,7 +110,7 @@ final class PlainSession: ClientSession, SessionProtocol {
         PlainEncoder.appendMessage(content: content, user: user, room: room, extras: extras, to: &payload)
         let request = PublishRequest(channel: target.bytes, json: payload[...])
         let isComplete = room != nil && identity.isAuthenticated
-        guard gate.mayAskHook else {
+        guard gate.mayAskHook(toPublishIn: target) else {
             do { publish(request, try gate.admit(publishing: request), isComplete: isComplete, id) } catch {
                 refuse(error.error, id)
             }
@@ -144,7 +144,7 @@ final class PlainSession: ClientSession, SessionProtocol {
         edge.rooms.publish(
             RequestToken(session: self.id, command: number(for: id)),
             pass,
-            body: request.encodedBody(from: sender, origin: origin),
+            body: request.encodedBody(from: sender, origin: origin, in: &edge.bodies),
             producer: nil,
             idempotencyKey: request.idempotencyKey,
             author: edge.policy.author(identity, of: request)

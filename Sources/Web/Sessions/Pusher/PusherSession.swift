@@ -82,10 +82,10 @@ final class PusherSession: ClientSession, SessionProtocol {
 
     // MARK: Messages
 
-    override func receive(_ message: [UInt8], isBinary: Bool) {
+    override func receive(_ message: ArraySlice<UInt8>, isBinary: Bool) {
         heartbeat.noteAlive()
         do throws(PusherError) {
-            switch try PusherCommand(decoding: message) {
+            switch try PusherCommand(decoding: Array(message)) {
             case .subscribe(let name, let auth, let channelData): subscribe(to: name, auth, channelData)
             case .unsubscribe(let channel):
                 let room = app.room(of: channel)
@@ -177,6 +177,7 @@ final class PusherSession: ClientSession, SessionProtocol {
     }
 
     override var connectionID: [UInt8] { socketID }
+    override var senderID: ArraySlice<UInt8> { socketID[...] }
     override var aliases: [[UInt8]] {
         let members = user == nil ? subscriptions.values.compactMap(\.member) : []
         return members.map { app.qualified(user: $0.id) } + (formerName.isEmpty ? [] : [formerName])
@@ -215,7 +216,7 @@ final class PusherSession: ClientSession, SessionProtocol {
         edge.rooms.publish(
             token,
             pass,
-            body: request.encodedBody(from: sender),
+            body: request.encodedBody(from: sender, in: &edge.bodies),
             producer: nil,
             idempotencyKey: request.idempotencyKey,
             author: edge.policy.author(identity, of: request)

@@ -16,6 +16,8 @@ final class WebSocketTransport: SessionTransport {
         return frame
     }()
 
+    private var messages = SlicePool()
+
     func take(_ raw: UnsafeMutableRawBufferPointer, for session: ClientSession) -> Int {
         guard !raw.isEmpty else { return 0 }
         let connection = session.connection
@@ -67,7 +69,9 @@ final class WebSocketTransport: SessionTransport {
     private func handle(_ event: FrameEvent, in raw: UnsafeMutableRawBufferPointer, for session: ClientSession) {
         var answer: [UInt8] = []
         switch event.kind {
-        case .text, .binary: session.take(event.payload(in: raw), isBinary: event.kind == .binary)
+        case .text, .binary:
+            let message = event.assembled?[...] ?? event.withPayload(in: raw) { messages.copy($0) }
+            session.take(message, isBinary: event.kind == .binary)
         case .ping:
             event.withPayload(in: raw) { FrameWriter.append(.pong, $0, to: &answer) }
             session.send(reply: answer)
