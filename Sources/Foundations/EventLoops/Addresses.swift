@@ -1,5 +1,6 @@
 import Glibc
 import NIOCore
+import Primitives
 
 extension SocketAddress {
     /// Whether a socket on this machine can be bound to this address.
@@ -85,5 +86,39 @@ extension SocketAddress {
                 : SocketAddress(ipAddress: literal, port: port)
         else { return nil }
         self = address
+    }
+}
+
+extension IPAddress {
+    /// Returns nil for the address of a Unix socket.
+    init?(_ address: SocketAddress) {
+        guard let found = address.withSockAddr({ raw, _ in IPAddress(raw: raw) }) else { return nil }
+        self = found
+    }
+
+    /// The address of a connected socket's peer.
+    init?(peerOf descriptor: Int32) {
+        var storage = sockaddr_storage()
+        var length = socklen_t(MemoryLayout<sockaddr_storage>.size)
+        let found = withUnsafeMutablePointer(to: &storage) {
+            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) { raw in
+                getpeername(descriptor, raw, &length) == 0 ? IPAddress(raw: raw) : nil
+            }
+        }
+        guard let found else { return nil }
+        self = found
+    }
+
+    private init?(raw: UnsafeRawPointer) {
+        // The address follows the family and the port, and in IPv6 also the flow label.
+        switch Int32(raw.loadUnaligned(as: sa_family_t.self)) {
+        case AF_INET: self.init(version4: raw.loadUnaligned(fromByteOffset: 4, as: UInt32.self).bigEndian)
+        case AF_INET6:
+            self.init(
+                high: raw.loadUnaligned(fromByteOffset: 8, as: UInt64.self).bigEndian,
+                low: raw.loadUnaligned(fromByteOffset: 16, as: UInt64.self).bigEndian
+            )
+        default: return nil
+        }
     }
 }

@@ -125,16 +125,12 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
     /// The descriptor's number. The kernel always uses the lowest free one, so a new number shows how many are in use.
     package var number: Int32 { descriptor }
 
-    package var isFromLoopback: Bool { ByteStream.isLoopback(remoteAddress) }
+    package var isFromLoopback: Bool { proxiedAddress.flatMap(IPAddress.init)?.isLoopback ?? isSocketLocal }
+
     /// Also true for clients of a proxy on this machine.
-    package var isSocketLocal: Bool { ByteStream.isLoopback(socketAddress) }
+    package var isSocketLocal: Bool { IPAddress(peerOf: descriptor)?.isLoopback == true }
 
-    private static func isLoopback(_ address: SocketAddress?) -> Bool {
-        guard let address else { return false }
-        guard let host = address.ipAddress else { return address.port == nil }
-        return IPAddress(host)?.isLoopback == true
-    }
-
+    package var peerIP: IPAddress? { proxiedAddress.flatMap(IPAddress.init) ?? IPAddress(peerOf: descriptor) }
     package var peerAddress: String { proxiedAddress?.ipAddress ?? SocketAddress.host(ofPeer: descriptor) ?? "" }
 
     package var remoteAddress: SocketAddress? { proxiedAddress ?? socketAddress }
@@ -180,12 +176,21 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
 
     /// Writes bytes and flushes. If the kernel takes them at once, the stream keeps no reference to the array.
     package func send(_ bytes: [UInt8]) {
+        if canSendAtOnce() { return sendFirst(bytes) }
+        write(bytes)
+        flush()
+    }
+
+    package func send(copying bytes: UnsafeRawBufferPointer) {
+        guard canSendAtOnce() else { return send([UInt8](bytes)) }
+        let sent = give(bytes)
+        if sent < bytes.count, keep(ArraySlice(bytes), sent) { checkHighWater() }
+    }
+
+    /// Returns true if no output waits, and the kernel may take more.
+    private func canSendAtOnce() -> Bool {
         sendGathered()
-        guard first == nil, !hasQueue, descriptor >= 0, !isBlocked, !isBroken, !isFinishing else {
-            write(bytes)
-            return flush()
-        }
-        sendFirst(bytes)
+        return first == nil && !hasQueue && descriptor >= 0 && !isBlocked && !isBroken && !isFinishing
     }
 
     /// Sends a single buffer, which is the usual case for a message to many clients.

@@ -205,6 +205,7 @@ package final class TLSStream: ByteStreamOutput, ByteStreamHandler, @unchecked S
     package var hasFailedWrite: Bool { stream.hasFailedWrite }
     package var isFromLoopback: Bool { stream.isFromLoopback }
     package var peerAddress: String { stream.peerAddress }
+    package var peerIP: IPAddress? { stream.peerIP }
 
     package func write(_ bytes: [UInt8]) {
         // A connection that is refused before its first byte is closed silently, because the client may speak TLS.
@@ -225,6 +226,10 @@ package final class TLSStream: ByteStreamOutput, ByteStreamHandler, @unchecked S
         if case .plain = security { return stream.send(bytes) }
         write(bytes)
         stream.flush()
+    }
+
+    package func send(copying bytes: UnsafeRawBufferPointer) {
+        if case .plain = security { stream.send(copying: bytes) } else { send([UInt8](bytes)) }
     }
 
     package func flushAtEndOfTurn() { stream.flushAtEndOfTurn() }

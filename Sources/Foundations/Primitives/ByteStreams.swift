@@ -64,6 +64,8 @@ package protocol ByteStreamOutput: AnyObject {
     var isFromLoopback: Bool { get }
     /// The peer's IP address. Empty if the peer has none.
     var peerAddress: String { get }
+    /// The same as a number, or nil.
+    var peerIP: IPAddress? { get }
     /// Whether the peer speaks TLS with this node.
     var isEncrypted: Bool { get }
 
@@ -73,6 +75,8 @@ package protocol ByteStreamOutput: AnyObject {
     func flush()
     /// Writes bytes and flushes. If the kernel accepts all of them at once, no other reference to the array is kept.
     func send(_ bytes: [UInt8])
+    /// The same for lent bytes. Only what has to wait is copied to an array.
+    func send(copying bytes: UnsafeRawBufferPointer)
     /// Flushes once at the end of this turn, even if it is called several times.
     func flushAtEndOfTurn()
 
@@ -94,6 +98,12 @@ extension ByteStreamOutput {
     package var sendQueueBytes: Int { 0 }
     package var hasFailedWrite: Bool { false }
     package var peerAddress: String { "" }
+    package var peerIP: IPAddress? { IPAddress(peerAddress) }
     package var isEncrypted: Bool { false }
     package func setSendTimeout(_ timeout: Interval) {}
+
+    package func send(copying bytes: UnsafeRawBufferPointer) {
+        write([UInt8](bytes))
+        flush()
+    }
 }

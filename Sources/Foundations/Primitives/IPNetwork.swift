@@ -5,34 +5,20 @@ package struct IPAddress: Hashable, Sendable {
     package let high: UInt64
     package let low: UInt64
 
-    private init(high: UInt64, low: UInt64) {
+    package init(high: UInt64, low: UInt64) {
         self.high = high
         self.low = low
     }
+
+    package init(version4 number: UInt32) { self.init(high: 0, low: 0xFFFF << 32 | UInt64(number)) }
 
     package func _rawHashValue(seed: Int) -> Int { QuickHash.key(high, low, seed: seed) }
 
     /// Parses an address as it is usually written. Returns nil for host names and for addresses with a port.
     package init?(_ text: some StringProtocol) {
-        // A zone, as in `fe80::1%eth0`, only has meaning on the machine that wrote it.
-        let address = text.prefix { $0 != "%" }
-        guard address.contains(":") else {
-            guard let number = IPAddress.version4(address) else { return nil }
-            self.init(high: 0, low: 0xFFFF << 32 | UInt64(number))
-            return
-        }
-        var groups: [UInt16]
-        if let gap = address.firstRange(of: "::") {
-            guard let front = IPAddress.groups(address[..<gap.lowerBound]),
-                let back = IPAddress.groups(address[gap.upperBound...]), front.count + back.count < 8
-            else { return nil }
-            groups = front + Array(repeating: 0, count: 8 - front.count - back.count) + back
-        } else {
-            groups = IPAddress.groups(address[...]) ?? []
-        }
-        guard groups.count == 8 else { return nil }
-        func join(_ part: ArraySlice<UInt16>) -> UInt64 { part.reduce(0) { $0 << 16 | UInt64($1) } }
-        self.init(high: join(groups[..<4]), low: join(groups[4...]))
+        var text = String(text)
+        guard let address = text.withUTF8({ IPAddress.parse($0[...]) }) else { return nil }
+        self = address
     }
 
     /// Whether it is an IPv4 address.
@@ -44,37 +30,58 @@ package struct IPAddress: Hashable, Sendable {
     /// Whether it cannot be reached from the internet.
     package var isPrivate: Bool { IPNetwork.privateNetworks.contains { $0.contains(self) } }
 
-    private static func version4(_ text: some StringProtocol) -> UInt32? {
-        let parts = text.split(separator: ".", omittingEmptySubsequences: false)
-        guard parts.count == 4 else { return nil }
-        var number: UInt32 = 0
-        for part in parts {
-            // `010` is 8 for some programs and 10 for others.
-            guard part.utf8.allSatisfy({ (0x30...0x39).contains($0) }), part == "0" || !part.hasPrefix("0"),
-                let byte = UInt8(part)
+    private typealias Text = Slice<UnsafeBufferPointer<UInt8>>
+
+    private static func parse(_ whole: Text) -> IPAddress? {
+        // A zone, as in `fe80::1%eth0`, only has meaning on the machine that wrote it.
+        let (text, colon) = (whole.prefix { $0 != UInt8(ascii: "%") }, UInt8(ascii: ":"))
+        guard text.contains(colon) else { return version4(text).map(IPAddress.init(version4:)) }
+        let bits: UInt128
+        if let gap = text.indices.dropLast().first(where: { text[$0] == colon && text[$0 + 1] == colon }) {
+            guard let front = groups(text[..<gap]), let back = groups(text[(gap + 2)...]), front.count + back.count < 8
             else { return nil }
-            number = number << 8 | UInt32(byte)
+            bits = front.bits << (16 * (8 - front.count)) | back.bits
+        } else {
+            guard let all = groups(text), all.count == 8 else { return nil }
+            bits = all.bits
         }
-        return number
+        return IPAddress(high: UInt64(bits >> 64), low: UInt64(truncatingIfNeeded: bits))
+    }
+
+    private static func version4(_ text: Text) -> UInt32? {
+        var (number, part, digits, dots): (UInt32, UInt32, Int, Int) = (0, 0, 0, 0)
+        for byte in text {
+            if byte == UInt8(ascii: "."), digits > 0 {
+                (number, part, digits, dots) = (number << 8 | part, 0, 0, dots + 1)
+                continue
+            }
+            let digit = byte &- UInt8(ascii: "0")
+            // `010` is 8 for some programs and 10 for others.
+            guard digit <= 9, digits == 0 || part > 0 else { return nil }
+            (part, digits) = (part * 10 + UInt32(digit), digits + 1)
+            guard part <= 255 else { return nil }
+        }
+        return dots == 3 && digits > 0 ? number << 8 | part : nil
     }
 
     /// Parses groups of hexadecimal digits, of which the last two may be an IPv4 address.
-    private static func groups(_ text: some StringProtocol) -> [UInt16]? {
-        guard !text.isEmpty else { return [] }
-        var groups: [UInt16] = []
-        let parts = text.split(separator: ":", omittingEmptySubsequences: false)
-        for (place, part) in parts.enumerated() {
-            if place == parts.count - 1, part.contains(".") {
-                guard let number = version4(part) else { return nil }
-                groups += [UInt16(number >> 16), UInt16(truncatingIfNeeded: number)]
-            } else {
-                guard part.utf8.count <= 4, part.allSatisfy(\.isHexDigit), let group = UInt16(part, radix: 16) else {
-                    return nil
-                }
-                groups.append(group)
+    private static func groups(_ text: Text) -> (bits: UInt128, count: Int)? {
+        var (bits, count, rest): (UInt128, Int, Text) = (0, 0, text)
+        guard !text.isEmpty else { return (bits, count) }
+        while true {
+            let part = rest.prefix { $0 != UInt8(ascii: ":") }
+            let isLast = part.count == rest.count
+            if isLast, let number = version4(part) { return (bits << 32 | UInt128(number), count + 2) }
+            guard !part.isEmpty, part.count <= 4 else { return nil }
+            var group: UInt16 = 0
+            for byte in part {
+                guard let digit = Hex.value(byte) else { return nil }
+                group = group << 4 | UInt16(digit)
             }
+            (bits, count) = (bits << 16 | UInt128(group), count + 1)
+            if isLast { return (bits, count) }
+            rest = rest.dropFirst(part.count + 1)
         }
-        return groups
     }
 }
 
