@@ -1,7 +1,7 @@
 import Primitives
 
 /// The request methods that the gateway distinguishes.
-package enum HTTPMethod: Sendable {
+package enum HTTPMethod: UInt8, Sendable {
     case get
     case head
     case post
@@ -16,15 +16,8 @@ package enum HTTPMethod: Sendable {
 /// We use our own small parser instead of a library, because one handler serves a connection from its first byte on,
 /// including the upgrade, and the heads are small. It only supports what the gateway needs, and refuses the rest:
 /// transfer codings other than chunked, folded headers, bare line breaks and control characters (RFC 9112).
-package final class HTTPRequestHead: Sendable {
-    package let method: HTTPMethod
-    /// The path as it was sent, with percent-encoding. It begins with `/`, or is `*` in an OPTIONS request about the
-    /// whole server.
-    package let rawPath: ArraySlice<UInt8>
-    /// The part after the first `?`, or nil if there is none.
-    package let rawQuery: ArraySlice<UInt8>?
-    /// 1 for HTTP/1.1, 0 for HTTP/1.0.
-    package let minorVersion: Int
+package struct HTTPRequestHead: Sendable {
+    let line: HTTPRequestLine
     package let fields: HTTPFields
     /// The length of the body. Nil if there is no body, or if it is sent in chunks.
     package let contentLength: Int?
@@ -35,29 +28,31 @@ package final class HTTPRequestHead: Sendable {
     /// The length of the head, including the empty line. The body or the next request starts there.
     package let byteCount: Int
 
-    package init(
-        method: HTTPMethod,
-        target: (path: ArraySlice<UInt8>, query: ArraySlice<UInt8>?),
-        minorVersion: Int,
-        fields: HTTPFields,
-        contentLength: Int?,
-        isChunked: Bool,
-        expectsContinue: Bool,
-        byteCount: Int
-    ) {
-        self.method = method
-        rawPath = target.path
-        rawQuery = target.query
-        self.minorVersion = minorVersion
-        self.fields = fields
-        self.contentLength = contentLength
-        self.isChunked = isChunked
-        self.expectsContinue = expectsContinue
-        self.byteCount = byteCount
+    @inline(__always) package var method: HTTPMethod { line.method }
+    /// 1 for HTTP/1.1, 0 for HTTP/1.0.
+    @inline(__always) package var minorVersion: Int { line.minorVersion }
+    /// The path as it was sent, with percent-encoding. It begins with `/`, or is `*` in an OPTIONS request about the
+    /// whole server.
+    @inline(__always) package var rawPath: ArraySlice<UInt8> { fields.bytes(line.path) }
+    /// The part after the first `?`, or nil if there is none.
+    @inline(__always) package var rawQuery: ArraySlice<UInt8>? {
+        guard let query = line.query else { return nil }
+        return fields.bytes(query)
+    }
+
+    /// The length of the body if it is short, and has arrived together with the head. Otherwise 0.
+    @inline(__always) package var shortBodyCount: Int {
+        let length = contentLength ?? 0
+        return length <= fields.messageCount &- byteCount ? length : 0
+    }
+
+    /// The whole body, unless it needs an `HTTPBodyReader`.
+    @inline(__always) package var shortBody: ArraySlice<UInt8>? {
+        hasBody && shortBodyCount == 0 ? nil : fields.bytes(byteCount..<byteCount &+ shortBodyCount)
     }
 
     /// True if another request may follow on this connection. HTTP/1.0 clients have to ask for this.
-    package var isKeepAlive: Bool {
+    @inline(__always) package var isKeepAlive: Bool {
         if fields.hasToken("close", in: "connection") { return false }
         return minorVersion == 1 || fields.hasToken("keep-alive", in: "connection")
     }
@@ -70,7 +65,7 @@ package final class HTTPRequestHead: Sendable {
         return Octet.trimmed(value[blank...])
     }
 
-    package var hasBody: Bool { isChunked || contentLength ?? 0 > 0 }
+    @inline(__always) package var hasBody: Bool { isChunked || contentLength ?? 0 > 0 }
 
     /// Returns the decoded path. Control characters are refused, even if encoded, so that the path can be logged.
     package func path() throws(HTTPError) -> String {
@@ -80,8 +75,7 @@ package final class HTTPRequestHead: Sendable {
         return text
     }
 
-    /// Returns true if the path is exactly `path`, which must not need percent-encoding. This is the fast way to route
-    /// requests.
+    /// Returns true if the path is exactly `path`, which must not need percent-encoding.
     package func isPath(_ path: String) -> Bool { Octet.equals(rawPath, path) }
 
     /// Returns the decoded value of a query parameter (`+` is a space), or nil if it is missing. The only forbidden

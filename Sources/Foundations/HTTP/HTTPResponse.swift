@@ -1,9 +1,8 @@
+import Primitives
+
 /// Writes HTTP/1.1 responses.
 package enum HTTPResponse {
-    /// Appends a complete response. It has a `Content-Length` if its status allows a body, and `Connection: close`
-    /// unless `keepAlive` is true. Control characters in header values become spaces, so that no value can add a
-    /// header. With `omitsBody`, which is for HEAD requests, the response has the length of the body, but not the body
-    /// itself.
+    /// Appends a complete response. See `ByteWriter.writeEndOfResponse`.
     package static func append(
         _ status: HTTPStatus,
         headers: [(name: String, value: String)] = [],
@@ -12,14 +11,13 @@ package enum HTTPResponse {
         omitsBody: Bool = false,
         to out: inout [UInt8]
     ) {
-        out.reserveCapacity(out.count + 256 + (omitsBody ? 0 : body.count))
-        appendHead(status, headers: headers, to: &out)
-        if status.rawValue >= 200 && status != .noContent && status != .notModified {
-            appendHeader("Content-Length", String(body.count), to: &out)
+        out.write { out in
+            out.writeStatusLine(status)
+            out.writeFields(headers)
+            body.withUnsafeBytes {
+                out.writeEndOfResponse(status, body: $0, keepAlive: keepAlive, omitsBody: omitsBody)
+            }
         }
-        if !keepAlive { appendHeader("Connection", "close", to: &out) }
-        out.append(contentsOf: "\r\n".utf8)
-        if !omitsBody { out.append(contentsOf: body) }
     }
 
     /// Appends the plain-text response to a request that was refused. The connection is closed afterwards.
@@ -39,21 +37,78 @@ package enum HTTPResponse {
         headers: [(name: String, value: String)] = [],
         to out: inout [UInt8]
     ) {
-        out.append(contentsOf: "HTTP/1.1 ".utf8)
-        out.append(contentsOf: String(status.rawValue).utf8)
-        out.append(0x20)
-        out.append(contentsOf: status.phrase.utf8)
-        out.append(contentsOf: "\r\n".utf8)
-        for header in headers { appendHeader(header.name, header.value, to: &out) }
+        out.write { out in
+            out.writeStatusLine(status)
+            out.writeFields(headers)
+        }
     }
 
     /// Appends one header line.
     package static func appendHeader(_ name: String, _ value: String, to out: inout [UInt8]) {
-        out.append(contentsOf: name.utf8)
-        out.append(contentsOf: ": ".utf8)
-        let start = out.count
-        out.append(contentsOf: value.utf8)
-        for index in start..<out.count where out[index] < 0x20 || out[index] == 0x7F { out[index] = 0x20 }
-        out.append(contentsOf: "\r\n".utf8)
+        out.write { $0.writeFields([(name, value)]) }
+    }
+}
+
+/// The parts of an HTTP/1.1 message.
+extension ByteWriter {
+    @inline(never)
+    package mutating func writeStatusLine(_ status: HTTPStatus) {
+        writeLiteral("HTTP/1.1 ")
+        writeDecimal(UInt64(status.rawValue))
+        writeLiteral(" ")
+        writeText(status.phrase)
+        writeLiteral("\r\n")
+    }
+
+    /// Control characters in a value become spaces, so that no value can add a field.
+    @inline(__always)
+    package mutating func writeField(_ name: StaticString, _ value: String) {
+        writeLiteral(name)
+        writeFieldValue(value)
+    }
+
+    /// See `writeField`.
+    @inline(never)
+    package mutating func writeFields(_ fields: [(name: String, value: String)]) {
+        for field in fields {
+            writeText(field.name)
+            writeFieldValue(field.value)
+        }
+    }
+
+    @inline(never)
+    private mutating func writeFieldValue(_ value: String) {
+        writeLiteral(": ")
+        value.withBytes { value in
+            var start = 0
+            while true {
+                let end = value.searchForControl(from: start)
+                writeRaw(value.part(start, end))
+                guard end < value.count else { break }
+                writeLiteral(" ")
+                start = end &+ 1
+            }
+        }
+        writeLiteral("\r\n")
+    }
+
+    /// Writes a `Content-Length` if the status allows a body, `Connection: close` unless `keepAlive` is true, the empty
+    /// line and the body. With `omitsBody`, which is for HEAD requests, the response has the length of the body, but
+    /// not the body itself.
+    @inline(never)
+    package mutating func writeEndOfResponse(
+        _ status: HTTPStatus,
+        body: UnsafeRawBufferPointer,
+        keepAlive: Bool,
+        omitsBody: Bool
+    ) {
+        if status.rawValue >= 200 && status != .noContent && status != .notModified {
+            writeLiteral("Content-Length: ")
+            writeDecimal(UInt64(body.count))
+            writeLiteral("\r\n")
+        }
+        if !keepAlive { writeLiteral("Connection: close\r\n") }
+        writeLiteral("\r\n")
+        if !omitsBody { writeRaw(body) }
     }
 }

@@ -23,23 +23,22 @@ package struct HTTPResponseParser: Sendable {
 
     /// Returns the head at the start of `buffer`, or nil if it is not complete.
     package mutating func parse(_ buffer: UnsafeRawBufferPointer) throws(HTTPError) -> HTTPResponseHead? {
-        guard let end = try scanner.end(in: buffer) else { return nil }
-        let storage = [UInt8](buffer[..<end])
-        let line = storage[..<storage.firstIndex(of: Octet.carriageReturn)!]
+        guard let outline = try scanner.scan(buffer) else { return nil }
+        let line = buffer.part(0, outline.startLineEnd)
         guard line.count >= 12, line[8] == 0x20, line.count == 12 || line[12] == 0x20 else { throw .malformedStartLine }
-        _ = try HTTPVersion.minor(line[..<8])
+        _ = try HTTPVersion.minor(line.part(0, 8))
         var code: UInt16 = 0
         for byte in line[9..<12] {
             guard byte >= UInt8(ascii: "0"), byte <= UInt8(ascii: "9") else { throw .malformedStartLine }
             code = code * 10 + UInt16(byte - UInt8(ascii: "0"))
         }
         guard code >= 100 else { throw .malformedStartLine }
-        let fields = try HTTPFields(storage: storage, from: line.endIndex + 2, limit: headerLimit)
+        let fields = try HTTPFields(buffer.part(0, outline.byteCount), outline, limit: headerLimit)
         return HTTPResponseHead(
             status: HTTPStatus(code),
             fields: fields,
-            contentLength: try HTTPVersion.contentLength(fields),
-            byteCount: end
+            contentLength: try fields.contentLength(),
+            byteCount: outline.byteCount
         )
     }
 }

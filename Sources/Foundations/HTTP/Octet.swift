@@ -5,17 +5,10 @@ package enum Octet {
 
     static func isBlank(_ byte: UInt8) -> Bool { byte == 0x20 || byte == 0x09 }
 
+    /// Letters, digits and ``!#$%&'*+-.^_`|~``.
     package static func isToken(_ byte: UInt8) -> Bool {
-        switch byte {
-        case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"),
-            UInt8(ascii: "0")...UInt8(ascii: "9"):
-            true
-        case UInt8(ascii: "!"), UInt8(ascii: "#"), UInt8(ascii: "$"), UInt8(ascii: "%"), UInt8(ascii: "&"),
-            UInt8(ascii: "'"), UInt8(ascii: "*"), UInt8(ascii: "+"), UInt8(ascii: "-"), UInt8(ascii: "."),
-            UInt8(ascii: "^"), UInt8(ascii: "_"), UInt8(ascii: "`"), UInt8(ascii: "|"), UInt8(ascii: "~"):
-            true
-        default: false
-        }
+        let set: UInt64 = byte < 64 ? 0x03FF_6CFA_0000_0000 : byte < 128 ? 0x57FF_FFFF_C7FF_FFFE : 0
+        return set &>> UInt64(byte) & 1 != 0
     }
 
     package static func isBase64Digit(_ byte: UInt8) -> Bool {
@@ -29,20 +22,12 @@ package enum Octet {
         byte >= UInt8(ascii: "A") && byte <= UInt8(ascii: "Z") ? byte | 0x20 : byte
     }
 
-    package static func equals(_ bytes: ArraySlice<UInt8>, _ text: String) -> Bool { matches(bytes, text) { $0 == $1 } }
-
-    package static func equalsIgnoringCase(_ bytes: ArraySlice<UInt8>, _ text: String) -> Bool {
-        matches(bytes, text) { $0 == $1 || lowercased($0) == lowercased($1) }
+    package static func equals(_ bytes: ArraySlice<UInt8>, _ text: String) -> Bool {
+        bytes.withUnsafeBytes { bytes in text.withBytes { bytes.isSame(as: $0) { $0 } } }
     }
 
-    @inline(__always)
-    private static func matches(_ bytes: ArraySlice<UInt8>, _ text: String, by isSame: (UInt8, UInt8) -> Bool) -> Bool {
-        var text = text
-        return text.withUTF8 { right in
-            bytes.withUnsafeBufferPointer { left in
-                left.count == right.count && left.indices.allSatisfy { isSame(left[$0], right[$0]) }
-            }
-        }
+    package static func equalsIgnoringCase(_ bytes: ArraySlice<UInt8>, _ text: String) -> Bool {
+        bytes.withUnsafeBytes { bytes in text.withBytes(bytes.equalsIgnoringCase) }
     }
 
     package static func trimmed(_ bytes: ArraySlice<UInt8>) -> ArraySlice<UInt8> {

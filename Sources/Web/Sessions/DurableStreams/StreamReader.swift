@@ -191,13 +191,11 @@ final class StreamReader: HeldRequest, ListedClient {
     private var isChunked: Bool { request.head.minorVersion > 0 }
 
     private func startParts(_ headers: HTTPHeaders) {
-        var all = request.commonHeaders + headers + [("Connection", "close")]
+        var all = headers + [("Connection", "close")]
         if isChunked { all.append(("Transfer-Encoding", "chunked")) }
-        var head: [UInt8] = []
-        HTTPResponse.appendHead(.ok, headers: all, to: &head)
         framing = .http(.verbatim, isChunked: isChunked)
         hold()
-        request.send(head + "\r\n".utf8)
+        request.send(request.responseHead(with: all))
     }
 
     private func sendPart(_ page: StreamPage) {

@@ -8,21 +8,39 @@ import Primitives
 /// response. Handlers reach it through their `HTTPRequest`.
 final class HTTPExchange: APICaller {
     private enum Phase {
-        /// Waits for the head of a request. `isFirst` means that nothing was received yet, `isResting` that the last
-        /// request is finished.
-        case head(isFirst: Bool, isResting: Bool)
-        case body(HTTPBodyReader, then: ([UInt8]) -> Void)
+        /// Nothing was received yet.
+        case new
+        /// The last request is finished.
+        case resting
+        /// Waits for the rest of a head.
+        case head
+        /// Waits for the rest of `pendingBody`.
+        case body
         /// Waits for the handler. Nothing is read in the meantime.
         case answering
     }
 
+    /// A body that has not arrived together with its head.
+    private final class PendingBody {
+        var reader: HTTPBodyReader
+        /// See `HTTPRequest.readBody`.
+        let unleased: Int
+        let done: HTTPRequest.BodyHandler
+
+        init(_ reader: HTTPBodyReader, unleased: Int, done: @escaping HTTPRequest.BodyHandler) {
+            self.reader = reader
+            self.unleased = unleased
+            self.done = done
+        }
+    }
+
     private unowned let connection: ClientConnection
     private let edge: ClientEdge
-    private var phase = Phase.head(isFirst: true, isResting: false)
+    private var phase = Phase.new
     private var parser: RequestHeadReader
     /// Covers the large head or body that is being read, or the body that is being answered.
     private var lease: LargeInputs.Lease?
-    private var unleasedBody = Int.max
+    private var pendingBody: PendingBody?
     /// When the current request, or the pause between two requests, must be over.
     private var deadline: Instant
     /// The session at the broker for this connection's calls.
@@ -51,12 +69,10 @@ final class HTTPExchange: APICaller {
 
     /// The connection reads nothing, and outlives the end of its input. That of a held request goes on reading for as
     /// long as nothing arrives, to notice when its client leaves.
-    var isAnswering: Bool { if case .answering = phase { holder == nil || hasWaitingInput } else { false } }
+    var isAnswering: Bool { phase == .answering && (holder == nil || hasWaitingInput) }
 
     /// True if there is no current request.
-    var isIdle: Bool {
-        if case .head(let isFirst, let isResting) = phase { isFirst || isResting } else { false }
-    }
+    var isIdle: Bool { phase == .new || phase == .resting }
 
     /// The connection ends.
     func end() {
@@ -69,7 +85,9 @@ final class HTTPExchange: APICaller {
     /// Releases the request and its handler, which refer back to this exchange.
     private func forgetRequest() {
         request = nil
-        lease = nil
+        // Releasing nil is not free.
+        if lease != nil { lease = nil }
+        if pendingBody != nil { pendingBody = nil }
         onOutcome = nil
         phase = .answering
         hasWaitingInput = false
@@ -79,8 +97,8 @@ final class HTTPExchange: APICaller {
     /// The node is draining. A request that was started is answered, and the connection is closed afterwards. An idle
     /// one that was just opened or used gets a moment, because its next request may be on the way.
     func windUp() {
-        guard isIdle, case .head(let isFirst, _) = phase else { return holder?.windUp() ?? () }
-        deadline = min(deadline, connection.lastHeard + .milliseconds(isFirst ? 1000 : 250))
+        guard isIdle else { return holder?.windUp() ?? () }
+        deadline = min(deadline, connection.lastHeard + .milliseconds(phase == .new ? 1000 : 250))
         if deadline > edge.now { edge.timers.arm(connection, at: deadline) } else { closeIdle() }
     }
 
@@ -114,11 +132,11 @@ final class HTTPExchange: APICaller {
     /// needed, or if an answer has to be sent first.
     func take(_ raw: UnsafeRawBufferPointer) -> Int? {
         switch phase {
-        case .head: return raw.isEmpty ? nil : takeHead(raw)
-        case .body(var reader, let done):
-            // Drops the reference to the reader, so that its buffer grows in place.
+        case .new, .resting, .head: return raw.isEmpty ? nil : takeHead(raw)
+        case .body:
+            guard let pending = pendingBody.take() else { preconditionFailure("a body is awaited") }
             phase = .answering
-            return takeBody(raw, &reader, then: done)
+            return take(raw, for: pending)
         case .answering:
             hasWaitingInput = !raw.isEmpty
             return nil
@@ -131,22 +149,25 @@ final class HTTPExchange: APICaller {
             guard raw.count > 1 else { return nil }
             if raw[1] == UInt8(ascii: "\n") { return 2 }
         }
-        if case .head(let isFirst, let isResting) = phase, isResting || isFirst && edge.isDraining {
+        let connection = connection
+        if phase == .resting || phase == .new && edge.isDraining {
             deadline = edge.now + edge.configuration.handshakeTimeout
             edge.timers.arm(connection, at: deadline)
         }
-        phase = .head(isFirst: false, isResting: false)
+        phase = .head
         do throws(HTTPError) {
-            let head = try parser.read(raw)
-            guard hold((head?.byteCount ?? raw.count) - edge.configuration.httpHead) else { return raw.count }
-            guard let head else { return nil }
-            let request = HTTPRequest(head, on: connection, self)
-            request.lease = lease.take()
-            self.request = request
+            guard let head = try parser.read(raw) else {
+                return hold(raw.count - edge.configuration.httpHead) ? nil : raw.count
+            }
+            guard hold(head.byteCount - edge.configuration.httpHead) else { return raw.count }
+            let consumed = head.byteCount + head.shortBodyCount
             isBodyUnread = head.hasBody
+            let request = HTTPRequest(head, on: connection, self)
+            if lease != nil { request.lease = lease.take() }
+            self.request = request
             phase = .answering
             edge.router.route(request)
-            return head.byteCount
+            return consumed
         } catch {
             // The second version's signature begins with line breaks, which are skipped above.
             let isProxyHeader = raw.starts(with: "PROXY ".utf8) || raw.starts(with: "\0\r\nQUIT\n".utf8)
@@ -169,34 +190,35 @@ final class HTTPExchange: APICaller {
         refuse(.serviceUnavailable, LargeInputs.refusal, headers: [("Retry-After", "1")], as: .limit)
     }
 
-    func readBody(of head: HTTPRequestHead, limit: Int, unleased: Int, then done: @escaping ([UInt8]) -> Void) {
-        unleasedBody = unleased
-        if head.expectsContinue { send(Array("HTTP/1.1 100 Continue\r\n\r\n".utf8)) }
-        phase = .body(HTTPBodyReader(head, limit: limit), then: done)
+    /// Accepts a body that is complete. Returns false after refusing the request.
+    func acceptBody(count: Int, unleased: Int) -> Bool {
+        guard hold(count - unleased) else { return false }
+        isBodyUnread = false
+        return true
+    }
+
+    func awaitBody(of head: HTTPRequestHead, limit: Int, unleased: Int, then done: @escaping HTTPRequest.BodyHandler) {
+        pendingBody = PendingBody(HTTPBodyReader(head, limit: limit), unleased: unleased, done: done)
+        phase = .body
         // The handler may have waited for a backend, with the timer off and reading paused.
         edge.timers.arm(connection, at: deadline)
         connection.updateReading()
     }
 
     /// Reads the available part of the request's body. Returns the number of bytes consumed, or nil if there were none.
-    private func takeBody(
-        _ raw: UnsafeRawBufferPointer,
-        _ reader: inout HTTPBodyReader,
-        then done: @escaping ([UInt8]) -> Void
-    ) -> Int? {
+    private func take(_ raw: UnsafeRawBufferPointer, for pending: PendingBody) -> Int? {
         var consumed = 0
         do throws(HTTPError) {
-            guard let body = try reader.read(raw, consumed: &consumed) else {
-                let (available, needed) = (raw.count - consumed, reader.bytesNeeded)
-                guard hold(reader.bufferedBytes + available - unleasedBody) else { return raw.count }
+            guard let body = try pending.reader.read(raw, consumed: &consumed) else {
+                let (available, needed) = (raw.count - consumed, pending.reader.bytesNeeded)
+                guard hold(pending.reader.bufferedBytes + available - pending.unleased) else { return raw.count }
                 connection.stream.bytesNeeded =
-                    needed > unleasedBody ? LargeInputs.nextStep(after: available, of: needed) : needed
-                phase = .body(reader, then: done)
+                    needed > pending.unleased ? LargeInputs.nextStep(after: available, of: needed) : needed
+                (pendingBody, phase) = (pending, .body)
                 return consumed > 0 ? consumed : nil
             }
-            guard hold(body.count - unleasedBody) else { return raw.count }
-            isBodyUnread = false
-            done(body)
+            guard acceptBody(count: body.count, unleased: pending.unleased) else { return raw.count }
+            pending.done(body[...])
             return consumed
         } catch {
             refuse(error.status, error.reason)
@@ -244,44 +266,59 @@ final class HTTPExchange: APICaller {
             )
         }
         if let request, let (type, body) = request.answerRefusal?(request, status, reason) {
-            return respond(.ok, headers: [("Cache-Control", "no-store")], type: type, body: body, closes: true)
+            let headers: HTTPHeaders = [("Cache-Control", "no-store")]
+            return body.withUnsafeBytes { respond(.ok, headers: headers, type: type, body: $0, closes: true) }
         }
         var body: [UInt8] = []
         body.reserveCapacity(reason.utf8.count + 64)
         ServerAPI.appendError(ClientError(code: UInt32(status.rawValue), message: reason), to: &body)
-        respond(status, headers: headers, type: "application/json", body: body, closes: true)
+        body.withUnsafeBytes { respond(status, headers: headers, type: "application/json", body: $0, closes: true) }
     }
 
-    func respond(_ status: HTTPStatus, headers: HTTPHeaders, type: String, body: [UInt8], closes: Bool = false) {
-        let head = request?.head
+    /// Writes the status line, and the fields of every response: the date, and the page that may read it (CORS).
+    func writeStartOfResponse(_ status: HTTPStatus, to request: HTTPRequest?, _ out: inout ByteWriter) {
+        out.writeStatusLine(status)
+        out.writeField("Date", edge.date.text(at: edge.wall / 1000))
+        // Otherwise a cache could give a page the response to a request without an origin.
+        guard let request, request.origin != nil || request.head.method == .get else { return }
+        out.writeLiteral("Vary: Origin\r\n")
+        guard let origin = request.origin else { return }
+        out.writeField("Access-Control-Allow-Origin", origin)
+        // Only pages that the operator has listed may send their visitors' cookies.
+        if !edge.configuration.origins.isEmpty { out.writeLiteral("Access-Control-Allow-Credentials: true\r\n") }
+    }
+
+    func respond(
+        _ status: HTTPStatus,
+        headers: HTTPHeaders,
+        type: String,
+        body: UnsafeRawBufferPointer,
+        closes: Bool = false
+    ) {
+        let connection = connection
         // After a body that was not read, the rest of the connection could not be parsed.
         let keepAlive =
-            !closes && head?.isKeepAlive == true && !isBodyUnread && edge.admission.phase == .serving
+            !closes && request?.head.isKeepAlive == true && !isBodyUnread && edge.admission.phase == .serving
             && !connection.stream.hasEnded && connection.admission != .refused && connection.admission != .passing
-        var all = request?.commonHeaders ?? [("Date", edge.date.text(at: edge.wall / 1000))]
-        if !body.isEmpty { all.append(("Content-Type", type)) }
-        if keepAlive, head?.minorVersion == 0 { all.append(("Connection", "keep-alive")) }
-        var out: [UInt8] = []
-        HTTPResponse.append(
-            status,
-            headers: all + headers,
-            body: body[...],
-            keepAlive: keepAlive,
-            omitsBody: head?.method == .head,
-            to: &out
-        )
+        var out = ByteWriter()
+        writeStartOfResponse(status, to: request, &out)
+        if !body.isEmpty { out.writeField("Content-Type", type) }
+        if keepAlive, request?.head.minorVersion == 0 { out.writeLiteral("Connection: keep-alive\r\n") }
+        if !headers.isEmpty { out.writeFields(headers) }
+        out.writeEndOfResponse(status, body: body, keepAlive: keepAlive, omitsBody: request?.head.method == .head)
         forgetRequest()
         connection.releasePermits()
         // The connection must not be closed immediately: a client that is still sending would not get the response.
         if closes, connection.stream.queuedBytes == 0 {
             // Without a flush, a refusal and the end of the stream share a packet.
-            write(out)
+            write(out.take())
             return connection.end(waitsForPeer: true)
         }
-        send(out)
+        edge.metrics.bytesOut &+= UInt64(out.count)
+        out.withUnsafeBytes { connection.stream.send(copying: $0) }
         guard keepAlive else { return connection.endAfterResponse() }
         // The pause between two requests may be longer than a request.
-        phase = .head(isFirst: false, isResting: true)
+        phase = .resting
         parser = RequestHeadReader(edge)
         connection.rest()
         deadline = connection.idleDeadline

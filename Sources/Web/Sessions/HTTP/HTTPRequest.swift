@@ -13,6 +13,8 @@ package typealias HTTPHeaders = [(name: String, value: String)]
 /// The handler answers it once, immediately or later, or hands the connection over to a session. Until then, the
 /// connection reads no further request. An answer has no effect if the connection has ended in the meantime.
 final class HTTPRequest {
+    typealias BodyHandler = (ArraySlice<UInt8>) -> Void
+
     let head: HTTPRequestHead
     let connection: ClientConnection
     let receivedAt: Instant
@@ -29,15 +31,16 @@ final class HTTPRequest {
     var lease: LargeInputs.Lease?
     private let exchange: HTTPExchange
 
-    init(_ head: HTTPRequestHead, on connection: ClientConnection, _ exchange: HTTPExchange) {
+    init(_ head: consuming HTTPRequestHead, on connection: ClientConnection, _ exchange: HTTPExchange) {
+        if let page = head.fields.only("origin"), connection.edge.configuration.origins.allows(page) {
+            origin = String(decoding: page, as: UTF8.self)
+        } else {
+            origin = nil
+        }
         self.head = head
         self.connection = connection
         self.exchange = exchange
         receivedAt = connection.edge.now
-        origin = head.fields.first("origin").flatMap { origin in
-            let isAllowed = head.fields.count(of: "origin") == 1 && connection.edge.configuration.origins.allows(origin)
-            return isAllowed ? String(decoding: origin, as: UTF8.self) : nil
-        }
     }
 
     var edge: ClientEdge { connection.edge }
@@ -46,11 +49,14 @@ final class HTTPRequest {
 
     // MARK: The client
 
-    /// The other end of the connection, which may be a proxy. Kept, because it takes a system call.
+    /// The other end of the connection, which may be a proxy. Nil if it has no IP address.
+    var peer: IPAddress? { connection.stream.peerIP }
+
+    /// The same as text. Kept, because it takes a system call.
     private(set) lazy var peerAddress: String = connection.stream.peerAddress
 
     var isFromTrustedProxy: Bool {
-        guard let peer = IPAddress(peerAddress) else { return false }
+        guard !edge.configuration.trustedProxies.isEmpty, let peer else { return false }
         return edge.configuration.trustedProxies.contains { $0.contains(peer) }
     }
 
@@ -101,20 +107,39 @@ final class HTTPRequest {
 
     // MARK: Work
 
-    /// Reads the body, or refuses the request if it is too large, compressed or malformed.
+    /// Returns the body if it has arrived with the head. Otherwise passes it to `later`, or refuses the request if the
+    /// body is too large, compressed or malformed. The closure `later` is only allocated if it is needed.
     ///
     /// - Parameter unleased: what a body has beyond this size is charged to the edge's `LargeInputs`.
+    func readBody(limit: Int, unleased: Int = .max, orLater later: @autoclosure () -> BodyHandler)
+        -> ArraySlice<UInt8>?
+    {
+        guard isOpen, admitsBody(limit: limit) else { return nil }
+        guard let body = head.shortBody else {
+            exchange.awaitBody(of: head, limit: limit, unleased: unleased, then: later())
+            return nil
+        }
+        return isOpen && exchange.acceptBody(count: body.count, unleased: unleased) ? body : nil
+    }
+
+    /// The same for a handler that takes the body in one way, immediately or later.
     func readBody(limit: Int, unleased: Int = .max, then done: @escaping ([UInt8]) -> Void) {
-        guard isOpen else { return }
+        if let body = readBody(limit: limit, unleased: unleased, orLater: { done(Array($0)) }) { done(Array(body)) }
+    }
+
+    /// Returns false after refusing the request. Otherwise asks for the body, if the client waits for that.
+    private func admitsBody(limit: Int) -> Bool {
         guard head.contentLength ?? 0 <= limit else {
-            return refuse(.contentTooLarge, HTTPError.bodyTooLarge(limit: limit).reason)
+            refuse(.contentTooLarge, HTTPError.bodyTooLarge(limit: limit).reason)
+            return false
         }
-        guard head.fields.list("content-encoding").allSatisfy({ $0.elementsEqual("identity".utf8) }) else {
+        guard head.fields.list("content-encoding").allSatisfy({ Octet.equals($0, "identity") }) else {
             let reason = "compressed bodies are not supported"
-            return refuse(.unsupportedMediaType, reason, headers: [("Accept-Encoding", "identity")])
+            refuse(.unsupportedMediaType, reason, headers: [("Accept-Encoding", "identity")])
+            return false
         }
-        guard head.hasBody else { return done([]) }
-        exchange.readBody(of: head, limit: limit, unleased: unleased, then: done)
+        if head.expectsContinue, head.hasBody { exchange.send(Array("HTTP/1.1 100 Continue\r\n\r\n".utf8)) }
+        return true
     }
 
     /// Carries out a call of the server API. One call runs at a time.
@@ -152,21 +177,28 @@ final class HTTPRequest {
 
     // MARK: Responses
 
-    /// The headers of every response: the date, and the page that may read it (CORS).
-    var commonHeaders: HTTPHeaders {
-        var headers: HTTPHeaders = [("Date", edge.date.text(at: edge.wall / 1000))]
-        // Otherwise a cache could give a page the response to a request without an origin.
-        if origin != nil || head.method == .get { headers.append(("Vary", "Origin")) }
-        guard let origin else { return headers }
-        headers.append(("Access-Control-Allow-Origin", origin))
-        // Only pages that the operator has listed may send their visitors' cookies.
-        if !edge.configuration.origins.isEmpty { headers.append(("Access-Control-Allow-Credentials", "true")) }
-        return headers
+    /// Returns the head of a response with status 200, whose body the handler writes itself.
+    func responseHead(with headers: HTTPHeaders) -> [UInt8] {
+        var out = ByteWriter()
+        exchange.writeStartOfResponse(.ok, to: self, &out)
+        out.writeFields(headers)
+        out.writeLiteral("\r\n")
+        return out.take()
     }
 
     /// - Parameter type: the content type. It is only sent with a body.
     func respond(_ status: HTTPStatus, headers: HTTPHeaders = [], type: String = "application/json", body: [UInt8] = [])
     {
+        body.withUnsafeBytes { respond(status, headers: headers, type: type, lent: $0) }
+    }
+
+    /// The same without an array, as for the bytes of a `ByteWriter`. A short response allocates nothing.
+    func respond(
+        _ status: HTTPStatus,
+        headers: HTTPHeaders = [],
+        type: String = "application/json",
+        lent body: UnsafeRawBufferPointer
+    ) {
         if isOpen { exchange.respond(status, headers: headers, type: type, body: body) }
     }
 

@@ -19,11 +19,13 @@ final class HTTPRoute {
     }
 
     let path: String
-    private var isPrefix = false
-    private let accepted: [HTTPMethod]?
+    private(set) var isPrefix = false
+    /// A bit for each method.
+    private let accepted: UInt8
     /// The value of the `Allow` header.
     let allowed: String
     let kind: Kind
+    let opensSession: Bool
     let handle: Handler
     var answerRefusal: RefusalAnswer?
 
@@ -35,9 +37,13 @@ final class HTTPRoute {
         let named = methods.split { !$0.isLetter }.map { HTTPRoute.methods[$0] ?? .other }
         precondition(!named.contains(.other), "unknown method in \(methods)")
         self.path = path
-        accepted = checksMethod ? named : nil
+        accepted = checksMethod ? named.reduce(0) { $0 | 1 << $1.rawValue } : .max
         allowed = methods + ", OPTIONS"
         self.kind = kind
+        switch kind {
+        case .request, .sessionInput: opensSession = false
+        case .session, .sessionWithoutRedirects: opensSession = true
+        }
         self.handle = handle
     }
 
@@ -59,15 +65,6 @@ final class HTTPRoute {
 
     /// The path as error messages show it.
     var name: String { isPrefix ? path + "*" : path }
-    var opensSession: Bool {
-        switch kind {
-        case .request, .sessionInput: false
-        case .session, .sessionWithoutRedirects: true
-        }
-    }
 
-    func matches(_ head: HTTPRequestHead) -> Bool {
-        isPrefix ? head.rawPath.starts(with: path.utf8) : head.isPath(path)
-    }
-    func accepts(_ method: HTTPMethod) -> Bool { accepted?.contains(method) ?? true }
+    func accepts(_ method: HTTPMethod) -> Bool { accepted & 1 &<< method.rawValue != 0 }
 }

@@ -3,8 +3,10 @@ import Primitives
 
 /// Passes each request to its endpoint, after the checks that all endpoints share: the node's capacity, the page's
 /// origin, and the method.
-struct HTTPRouter {
+final class HTTPRouter {
     private var routes: [HTTPRoute] = []
+    /// Those of `routes`.
+    private var paths = PathTable()
     /// Each Pusher app may have a path prefix of its own.
     private let prefixed: (routes: [HTTPRoute], index: PrefixIndex)
 
@@ -18,21 +20,24 @@ struct HTTPRouter {
         routes += ServerAPIEndpoint.routes
         routes += PusherEndpoint.routes(to: configuration.pusherApps)
         routes += configuration.files.map { HTTPRoute($0.path, methods: "GET, HEAD", handle: $0.serve) }
+        for route in routes { paths.append(route.path, isPrefix: route.isPrefix) }
+    }
+
+    private func route(for path: ArraySlice<UInt8>) -> HTTPRoute? {
+        if !prefixed.routes.isEmpty, let found = prefixed.index.longestMatch(of: path) { return prefixed.routes[found] }
+        return paths.firstMatch(of: path).map { routes[$0] }
     }
 
     func route(_ request: HTTPRequest) {
-        let head = request.head
-        let route =
-            prefixed.index.longestMatch(of: head.rawPath).map { prefixed.routes[$0] }
-            ?? routes.first { $0.matches(head) }
-        request.answerRefusal = route?.answerRefusal
+        let (route, method) = (route(for: request.head.rawPath), request.head.method)
+        if let answer = route?.answerRefusal { request.answerRefusal = answer }
         guard admits(request, to: route), admitsPage(request), admitsHost(request) else { return }
-        if head.method == .options { return answerOptions(request, route) }
+        if method == .options { return answerOptions(request, route) }
         guard let route else {
             let paths = routes.map(\.name).joined(separator: ", ")
             return request.refuse(.notFound, "no such path: the endpoints are \(paths)")
         }
-        guard route.accepts(head.method) else {
+        guard route.accepts(method) else {
             return request.refuse(.methodNotAllowed, "\(route.allowed) only", headers: [("Allow", route.allowed)])
         }
         route.handle(request)
@@ -75,7 +80,7 @@ struct HTTPRouter {
     private func redirect(_ request: HTTPRequest, to target: RedirectTargets.Target) {
         let head = request.head
         // Client libraries expect the scheme that they have used for the request.
-        let isWebSocket = head.fields.hasToken("websocket", in: "upgrade") || PlainEndpoint.route.matches(head)
+        let isWebSocket = head.fields.hasToken("websocket", in: "upgrade") || head.isPath(PlainEndpoint.route.path)
         var location = isWebSocket ? "ws" : "http"
         if request.connection.stream.isEncrypted { location += "s" }
         location += "://\(target.address)"
@@ -92,7 +97,7 @@ struct HTTPRouter {
     /// Refuses the request if it comes from a web page that may not use this node. This also protects nodes that only
     /// listen on loopback: a browser on the same machine can reach them, and it runs other people's pages.
     private func admitsPage(_ request: HTTPRequest) -> Bool {
-        guard request.origin == nil, request.head.fields.first("origin") != nil else { return true }
+        guard request.origin == nil, request.head.fields.contains("origin") else { return true }
         let origin = request.head.fields.text("origin") ?? "this origin"
         request.refuse(
             .forbidden,
@@ -128,7 +133,7 @@ struct HTTPRouter {
             return request.refuse(.notFound, "no such path")
         }
         var headers: HTTPHeaders = [("Allow", methods)]
-        if request.origin != nil, head.fields.first("access-control-request-method") != nil {
+        if request.origin != nil, head.fields.contains("access-control-request-method") {
             headers.append(("Access-Control-Allow-Methods", methods))
             if let wanted = head.fields.text("access-control-request-headers") {
                 headers.append(("Access-Control-Allow-Headers", wanted))

@@ -44,30 +44,29 @@ struct ServerAPIEndpoint {
             let reason = "/api needs auth.api_key; without it, use /api/publish"
             return request.refuse(.unauthorized, reason, as: .credentials)
         }
-        request.readBody(limit: edge.configuration.httpBody) { body in
-            var endpoint = self
-            let fields = request.head.fields
-            if let method,
-                JavacentDialect.matches(
-                    userAgent: fields.first("user-agent"),
-                    contentType: fields.first("content-type")
-                )
-            {
-                endpoint.javacent = JavacentDialect(method, body: body)
-            }
-            endpoint.call(endpoint.javacent?.body ?? body)
-        }
+        if let body = request.readBody(limit: edge.configuration.httpBody, orLater: take) { take(body) }
     }
 
-    private func call(_ body: [UInt8]) {
+    private func take(_ body: ArraySlice<UInt8>) {
+        var endpoint = self
+        let fields = request.head.fields
+        if let method,
+            JavacentDialect.matches(userAgent: fields.first("user-agent"), contentType: fields.first("content-type"))
+        {
+            endpoint.javacent = JavacentDialect(method, body: Array(body))
+        }
+        endpoint.call(endpoint.javacent?.body[...] ?? body)
+    }
+
+    private func call(_ body: ArraySlice<UInt8>) {
         let call: ServerCall
         do throws(BodyRefusal) {
             if let publish = try binaryPublish(of: body) {
                 call = .publish(publish)
             } else if let method {
-                call = try ServerAPI.decode(method, body[...], limits: edge.protocolLimits)
+                call = try ServerAPI.decode(method, body, limits: edge.protocolLimits)
             } else {
-                call = try ServerAPI.decodeNamed(body[...], limits: edge.protocolLimits)
+                call = try ServerAPI.decodeNamed(body, limits: edge.protocolLimits)
             }
         } catch {
             // Centrifugo also answers invalid JSON with an HTTP status.
@@ -86,13 +85,13 @@ struct ServerAPIEndpoint {
     }
 
     /// Reads `/api/publish?channel=…`, whose body is the payload itself. Returns nil for any other request.
-    private func binaryPublish(of body: [UInt8]) throws(BodyRefusal) -> PublishRequest? {
+    private func binaryPublish(of body: ArraySlice<UInt8>) throws(BodyRefusal) -> PublishRequest? {
         let head = request.head
         guard method == .publish, head.rawQuery != nil, let channel = try? head.queryValue("channel"),
             let type = head.fields.text("content-type").flatMap({ BinaryType($0) })
         else { return nil }
         let key = head.fields.first("idempotency-key") ?? []
-        return try type.publish(body[...], to: channel[...], idempotencyKey: key, limits: edge.protocolLimits)
+        return try type.publish(body, to: channel[...], idempotencyKey: key, limits: edge.protocolLimits)
     }
 
     private func answer(_ outcome: ServerCalls.Outcome) {

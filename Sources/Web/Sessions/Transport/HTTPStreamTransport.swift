@@ -26,14 +26,12 @@ final class HTTPStreamTransport: SessionTransport {
     }
 
     static func responseHead(to request: HTTPRequest, type: String, headers: HTTPHeaders) -> [UInt8] {
-        var all = request.commonHeaders + headers
+        var all = headers
         all += [("Content-Type", type), ("X-Content-Type-Options", "nosniff"), ("Connection", "close")]
         // Proxies must neither buffer nor compress the response, because both hold messages back.
         all += [("Cache-Control", "no-cache, no-store, no-transform"), ("X-Accel-Buffering", "no")]
         if request.head.minorVersion > 0 { all.append(("Transfer-Encoding", "chunked")) }
-        var head: [UInt8] = []
-        HTTPResponse.appendHead(.ok, headers: all, to: &head)
-        return head + "\r\n".utf8
+        return request.responseHead(with: all)
     }
 
     /// The response never ends, so a further request on this connection could not be answered.
