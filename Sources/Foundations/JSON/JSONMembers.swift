@@ -1,8 +1,25 @@
+import Primitives
+
 /// The members of a JSON object by name. An object with duplicate names is refused, because two parsers could disagree
 /// on which of them counts.
 package struct JSONMembers {
+    /// A string that is found faster. Most lookups are for claims that a token does not have.
+    private struct Name: Hashable {
+        private let digest: Int
+        let text: String
+
+        init(_ text: consuming String) {
+            // Other strings can be equal in different encodings.
+            let quick = text.withUTF8 { $0.allSatisfy { $0 < 0x80 } ? QuickHash.key(.init($0), seed: 0) : nil }
+            digest = quick ?? text.hashValue
+            self.text = text
+        }
+
+        func _rawHashValue(seed: Int) -> Int { QuickHash.key(UInt64(truncatingIfNeeded: digest), seed: seed) }
+    }
+
     private let bytes: [UInt8]
-    private let values: [String: JSONValue]
+    private let values: [Name: JSONValue]
     private let ignoresCase: Bool
 
     /// - Parameter ignoresCase: also finds `expire_at` as `Expire_At` or `expireAt`, here and in nested objects. Not
@@ -12,18 +29,18 @@ package struct JSONMembers {
         self.bytes = bytes
         self.ignoresCase = ignoresCase
         // `withUnsafeBytes` does not support typed errors, so the error is returned as a value.
-        values = try bytes.withUnsafeBytes { raw -> Result<[String: JSONValue], JSONError> in
+        values = try bytes.withUnsafeBytes { raw -> Result<[Name: JSONValue], JSONError> in
             do throws(JSONError) { return .success(try JSONMembers.read(raw)) } catch { return .failure(error) }
         }.get()
     }
 
-    private static func read(_ raw: UnsafeRawBufferPointer) throws(JSONError) -> [String: JSONValue] {
+    private static func read(_ raw: UnsafeRawBufferPointer) throws(JSONError) -> [Name: JSONValue] {
         var scanner = JSONScanner(raw)
-        var values: [String: JSONValue] = [:]
+        var values = [Name: JSONValue](minimumCapacity: 6)
         try scanner.enterObject()
         while let name = try scanner.nextMember() {
             let text = String(decoding: scanner.text(name), as: UTF8.self)
-            guard values.updateValue(try scanner.value(), forKey: text) == nil else {
+            guard values.updateValue(try scanner.value(), forKey: Name(text)) == nil else {
                 throw JSONError(.duplicateMember, at: name.range.lowerBound)
             }
         }
@@ -32,14 +49,14 @@ package struct JSONMembers {
     }
 
     private subscript(name: String) -> JSONValue? {
-        if let value = values[name] { return value }
+        if let value = values[Name(name)] { return value }
         guard ignoresCase else { return nil }
         func letters(_ name: String) -> String { name.lowercased().filter { $0 != "_" } }
         let wanted = letters(name)
-        return values.filter { letters($0.key) == wanted }.values.min { $0.range.lowerBound < $1.range.lowerBound }
+        return values.filter { letters($0.key.text) == wanted }.values.min { $0.range.lowerBound < $1.range.lowerBound }
     }
 
-    package var names: [String] { Array(values.keys) }
+    package var names: [String] { values.keys.map(\.text) }
 
     /// Null counts as missing.
     package func has(_ name: String) -> Bool { self[name].map { $0.kind != .null } ?? false }
@@ -55,7 +72,8 @@ package struct JSONMembers {
     /// Returns the number of seconds, which may have a fraction. Nil if the member is missing or not a number.
     package func seconds(_ name: String) -> Double? {
         guard let value = self[name], value.kind == .number else { return nil }
-        return Double(String(decoding: bytes[value.range], as: UTF8.self))
+        let text = bytes[value.range]
+        return Decimal.integer(text).map { Double($0) } ?? Double(String(decoding: text, as: UTF8.self))
     }
 
     package func isTrue(_ name: String) -> Bool {

@@ -53,20 +53,30 @@ package struct Base64: Sendable {
     private func decode(_ text: UnsafeBufferPointer<UInt8>) -> [UInt8]? {
         guard !isPadded || text.count % 4 == 0 else { return nil }
         let pads = isPadded ? text.suffix(2).count { $0 == UInt8(ascii: "=") } : 0
-        var bytes: [UInt8] = []
-        bytes.reserveCapacity(text.count * 3 / 4)
-        var (held, count) = (0, 0)
-        for digit in text.dropLast(pads) {
-            let value = values[Int(digit)]
-            guard value != 255 else { return nil }
-            held = held << 6 | Int(value)
-            count += 6
-            guard count >= 8 else { continue }
-            count -= 8
-            bytes.append(UInt8(truncatingIfNeeded: held >> count))
-            held &= (1 << count) - 1
+        let text = UnsafeBufferPointer(rebasing: text.dropLast(pads))
+        guard text.count % 4 != 1 else { return nil }
+        // All values combined. Only that of a byte which is no digit is above 63.
+        var seen: UInt8 = 0
+        var unusedBits: UInt8 = 0
+        let bytes = [UInt8](unsafeUninitializedCapacity: text.count / 4 * 3 + 3) { bytes, count in
+            values.withUnsafeBufferPointer { values in
+                func value(at index: Int) -> UInt32 {
+                    let value = index < text.count ? values[Int(text[index])] : 0
+                    seen |= value
+                    return UInt32(value)
+                }
+                for start in stride(from: 0, to: text.count, by: 4) {
+                    let group = value(at: start) << 18 | value(at: start &+ 1) << 12 | value(at: start &+ 2) << 6 | value(at: start &+ 3)
+                    bytes[count] = UInt8(truncatingIfNeeded: group >> 16)
+                    bytes[count &+ 1] = UInt8(truncatingIfNeeded: group >> 8)
+                    bytes[count &+ 2] = UInt8(truncatingIfNeeded: group)
+                    count &+= 3
+                }
+            }
+            let whole = text.count * 3 / 4
+            for index in whole..<count { unusedBits |= bytes[index] }
+            count = whole
         }
-        // The unused bits after the last byte are zero.
-        return count < 6 && held == 0 ? bytes : nil
+        return seen < 64 && unusedBits == 0 ? bytes : nil
     }
 }
