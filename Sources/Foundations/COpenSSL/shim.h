@@ -47,24 +47,6 @@ static inline void vencejo_tls_accept_server_name(SSL *session) {
 
 static inline int vencejo_key_bits(EVP_PKEY *key) { return EVP_PKEY_bits(key); }
 
-// Whether the signature of the message is valid. `isSalted` means RSASSA-PSS instead of PKCS #1 v1.5.
-static inline int vencejo_is_signed(
-    EVP_PKEY *key, const EVP_MD *digest, int isSalted,
-    const unsigned char *signature, size_t signatureLength, const unsigned char *message, size_t messageLength
-) {
-    EVP_MD_CTX *context = EVP_MD_CTX_new();
-    EVP_PKEY_CTX *parameters = NULL;
-    int isValid = context != NULL && EVP_DigestVerifyInit(context, &parameters, digest, NULL, key) == 1;
-    if (isValid && isSalted) {
-        isValid = EVP_PKEY_CTX_set_rsa_padding(parameters, RSA_PKCS1_PSS_PADDING) == 1
-            && EVP_PKEY_CTX_set_rsa_pss_saltlen(parameters, RSA_PSS_SALTLEN_DIGEST) == 1;
-    }
-    isValid = isValid && EVP_DigestVerify(context, signature, signatureLength, message, messageLength) == 1;
-    EVP_MD_CTX_free(context);
-    ERR_clear_error();
-    return isValid;
-}
-
 // Buffers of idle connections are freed: 34 KB each.
 static inline void vencejo_tls_save_memory(SSL_CTX *context) { SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS); }
 

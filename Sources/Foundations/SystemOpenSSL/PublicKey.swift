@@ -17,7 +17,7 @@ package final class PublicKey: @unchecked Sendable {
         }
     }
 
-    private let pointer: OpaquePointer
+    let pointer: OpaquePointer
     package let family: Family
     package var bits: Int { Int(vencejo_key_bits(pointer)) }
 
@@ -41,25 +41,4 @@ package final class PublicKey: @unchecked Sendable {
     }
 
     deinit { EVP_PKEY_free(pointer) }
-
-    /// Whether `signature` is valid for `message`. Signatures of the curves P-256 to P-521 are in DER. Ed25519 has a
-    /// hash of its own.
-    package func hasSigned(
-        _ message: ArraySlice<UInt8>,
-        signature: [UInt8],
-        hash: Hash?,
-        isSalted: Bool = false
-    ) -> Bool {
-        message.withUnsafeBufferPointer { message in
-            vencejo_is_signed(
-                pointer,
-                hash?.function,
-                isSalted ? 1 : 0,
-                signature,
-                signature.count,
-                message.baseAddress,
-                message.count
-            ) == 1
-        }
-    }
 }

@@ -15,9 +15,7 @@ struct SignedToken {
     private let claimText: ArraySlice<UInt8>
 
     init(_ token: ArraySlice<UInt8>) throws(TokenRefusal) {
-        // `split` would take a quarter of the time of checking a token.
-        let dot = UInt8(ascii: ".")
-        guard let first = token.firstIndex(of: dot), let second = token[(first + 1)...].firstIndex(of: dot),
+        guard let first = SignedToken.firstDot(in: token), let second = SignedToken.firstDot(in: token[(first + 1)...]),
             let signature = Base64.url.decode(token[(second + 1)...])
         else {
             throw TokenRefusal(.malformed, "not a JSON Web Token: header.claims.signature in base64url")
@@ -26,6 +24,10 @@ struct SignedToken {
         self.signature = signature
         signed = token[..<second]
         claimText = token[(first + 1)..<second]
+    }
+
+    private static func firstDot(in text: ArraySlice<UInt8>) -> Int? {
+        text.withUnsafeBufferPointer { $0.firstIndex(of: UInt8(ascii: ".")) }.map { text.startIndex + $0 }
     }
 
     private static func readHeader(_ part: ArraySlice<UInt8>) throws(TokenRefusal) -> (TokenAlgorithm, keyID: String?) {

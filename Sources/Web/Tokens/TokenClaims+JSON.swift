@@ -62,15 +62,10 @@ extension TokenClaims {
     }
 
     static func time(_ members: JSONMembers, _ name: String) throws(TokenRefusal) -> Timestamp? {
+        if let seconds = members.seconds(name), (0...1e12).contains(seconds) { return Timestamp(seconds * 1000) }
         guard members.has(name) else { return nil }
         if let time = members.text(name).flatMap({ ISOTime.parse($0[...]) }) { return time }
-        guard let seconds = members.seconds(name), (0...1e12).contains(seconds) else {
-            throw TokenRefusal(
-                .malformed,
-                "the claim \(name) must be a number of seconds since 1970, not of milliseconds"
-            )
-        }
-        return Timestamp(seconds * 1000)
+        throw TokenRefusal(.malformed, "the claim \(name) must be a number of seconds since 1970, not of milliseconds")
     }
 
     // MARK: Data
@@ -104,6 +99,7 @@ extension TokenClaims {
 
     private static func info(_ members: JSONMembers) throws(TokenRefusal) -> [UInt8] {
         let bytes = try bytes(members, "info")
+        guard !bytes.isEmpty else { return [] }
         let info = Array(StoredInfo.encode(bytes[...]))
         guard StoredInfo.json(info[...]).count <= infoMax else {
             throw TokenRefusal(.malformed, "info has more than \(infoMax) bytes")
@@ -144,7 +140,8 @@ extension TokenClaims {
 
     /// Members and their joins cannot be hidden separately, so either override hides both.
     private static func hidesClient(_ members: JSONMembers) -> Bool {
-        override("presence", in: members) == false || override("join_leave", in: members) == false
+        members.has("override")
+            && (override("presence", in: members) == false || override("join_leave", in: members) == false)
     }
 
     /// Nil if the option is not overridden. Anything but `{"value": true}` or `true` turns it off.
@@ -157,6 +154,7 @@ extension TokenClaims {
 
     /// Centrifugo merges the `subs` and `channels` of a hook, but in a token `subs` replaces `channels`.
     private mutating func readRooms(_ members: JSONMembers, merging: Bool) throws(TokenRefusal) {
+        guard members.has("subs") || members.has("channels") else { return }
         var names: [[UInt8]] = []
         let subscriptions = members.object("subs")
         if members.has("subs"), !members.isEmptyArray("subs") {
@@ -207,11 +205,11 @@ extension TokenClaims {
     mutating func readRoles(_ members: JSONMembers, in name: String) {
         var (object, member) = (members, name)
         while !object.has(member) {
-            guard let dot = member.firstIndex(of: "."), let inner = object.object(String(member[..<dot])) else {
-                return
-            }
+            guard let dot = member.utf8.firstIndex(of: UInt8(ascii: ".")),
+                let inner = object.object(String(member[..<dot]))
+            else { return }
             object = inner
-            member = String(member[member.index(after: dot)...])
+            member = String(member[member.utf8.index(after: dot)...])
         }
         guard let strings = object.strings(member), strings.count <= TokenClaims.countMax else {
             return ignored.append(

@@ -28,26 +28,28 @@ enum TokenAlgorithm: String, CaseIterable, Sendable {
         case .edDSA: nil
         }
     }
+
+    var isSalted: Bool { self == .ps256 || self == .ps384 || self == .ps512 }
 }
 
 /// A signing key. The key determines the allowed algorithms. If the token did, anyone could forge one by using a public
 /// key as the HS256 secret.
 struct TokenKey: Sendable {
-    private enum Material: Sendable {
-        /// One for each hash function that OpenSSL offers.
-        case secret([HMACKey])
-        case publicKey(PublicKey)
+    private enum Check: Sendable {
+        case code(HMACKey)
+        case signature(SignatureCheck, PublicKey.Family)
     }
 
     /// `kid`. Nil: the key has no name.
     let id: String?
     let algorithms: [TokenAlgorithm]
-    private let material: Material
+    /// One for each algorithm. Nil if OpenSSL does not offer it.
+    private let checks: [Check?]
 
     init(secret: [UInt8], id: String? = nil, only algorithm: TokenAlgorithm? = nil) {
         self.id = id
         algorithms = [.hs256, .hs384, .hs512].filter { algorithm == nil || $0 == algorithm }
-        material = .secret(algorithms.compactMap(\.hash).compactMap { try? HMACKey(secret, hash: $0) })
+        checks = algorithms.map { $0.hash.flatMap { try? .code(HMACKey(secret, hash: $0)) } }
     }
 
     init(_ key: PublicKey, id: String? = nil, only algorithm: TokenAlgorithm? = nil) throws(TokenKeyError) {
@@ -65,25 +67,22 @@ struct TokenKey: Sendable {
             case .ed25519: [.edDSA]
             }
         algorithms = all.filter { algorithm == nil || $0 == algorithm }
-        material = .publicKey(key)
+        checks = algorithms.map {
+            try? .signature(SignatureCheck(key, hash: $0.hash, isSalted: $0.isSalted), key.family)
+        }
     }
 
     func hasSigned(_ message: ArraySlice<UInt8>, signature: [UInt8], _ algorithm: TokenAlgorithm) -> Bool {
-        guard algorithms.contains(algorithm) else { return false }
-        switch material {
-        case .secret(let keys):
-            guard let code = try? keys.first(where: { $0.hash == algorithm.hash })?.code(for: message) else {
-                return false
-            }
+        guard let row = algorithms.firstIndex(of: algorithm), let check = checks[row] else { return false }
+        switch check {
+        case .code(let key):
+            guard let code = try? key.code(for: message) else { return false }
             return Digest.constantTimeEqual(code, signature)
-        case .publicKey(let key):
-            var signature = signature
-            if let count = TokenKey.coordinateBytes(of: key.family) {
-                guard signature.count == 2 * count else { return false }
-                signature = TokenKey.sequence([signature[..<count], signature[count...]].map { TokenKey.integer($0) })
-            }
-            let isSalted = [.ps256, .ps384, .ps512].contains(algorithm)
-            return key.hasSigned(message, signature: signature, hash: algorithm.hash, isSalted: isSalted)
+        case .signature(let check, let family):
+            guard let count = TokenKey.coordinateBytes(of: family) else { return check.accepts(signature, of: message) }
+            guard signature.count == 2 * count else { return false }
+            let numbers = [TokenKey.integer(signature[..<count]), TokenKey.integer(signature[count...])]
+            return check.accepts(TokenKey.sequence(numbers), of: message)
         }
     }
 
@@ -101,13 +100,13 @@ struct TokenKey: Sendable {
 /// DER, as far as keys and signatures need it.
 extension TokenKey {
     static func element(_ tag: UInt8, _ content: [UInt8]) -> [UInt8] {
+        if content.count < 128 { return [tag, UInt8(content.count)] + content }
         var length: [UInt8] = []
         var rest = content.count
         while rest > 0 {
             length.insert(UInt8(truncatingIfNeeded: rest), at: 0)
             rest >>= 8
         }
-        if content.count < 128 { return [tag, UInt8(content.count)] + content }
         return [tag, 0x80 | UInt8(length.count)] + length + content
     }
 

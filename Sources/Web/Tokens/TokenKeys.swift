@@ -112,11 +112,7 @@ package final class TokenKeys: TokenVerifier {
     package func verify(_ token: ArraySlice<UInt8>, at time: Timestamp) throws(TokenRefusal) -> TokenClaims {
         let rules = rules.withLock { $0 }
         let token = try SignedToken(token)
-        let keys = try candidates(for: token, in: rules.keys, at: time)
-        guard keys.contains(where: { $0.hasSigned(token.signed, signature: token.signature, token.algorithm) }) else {
-            // Another key may have signed it. Some issuers give all their keys the same id, or none.
-            throw refusal(of: token, at: time, .signature, "the token's signature is not valid")
-        }
+        try checkSignature(of: token, with: rules.keys, at: time)
         let members = try token.claims()
         if let end = try TokenClaims.time(members, "exp"), end <= time {
             throw TokenRefusal(.expired, "the token has expired")
@@ -136,20 +132,21 @@ package final class TokenKeys: TokenVerifier {
     }
 
     /// A token with a key id is only checked against that key, unless the keys have no ids.
-    private func candidates(
-        for token: SignedToken,
-        in keys: [TokenKey],
-        at time: Timestamp
-    ) throws(TokenRefusal) -> [TokenKey] {
-        let able = keys.filter { $0.algorithms.contains(token.algorithm) }
-        let named = able.filter { token.keyID == nil || $0.id == token.keyID }
-        let candidates = named.isEmpty ? able.filter { $0.id == nil } : named
-        guard !candidates.isEmpty else {
-            let name = token.keyID.map { " with kid \"\($0.prefix(64))\"" } ?? ""
-            let text = "there is no key\(name) for \(token.algorithm.rawValue)"
-            throw refusal(of: token, at: time, .key, text)
+    private func checkSignature(of token: SignedToken, with keys: [TokenKey], at time: Timestamp) throws(TokenRefusal) {
+        let algorithm = token.algorithm
+        let id = token.keyID.flatMap { id in
+            keys.contains { $0.id == id && $0.algorithms.contains(algorithm) } ? id : nil
         }
-        return Array(candidates.prefix(TokenKeys.triesMax))
+        var tries = 0
+        for key in keys where key.algorithms.contains(algorithm) && (token.keyID == nil || key.id == id) {
+            if key.hasSigned(token.signed, signature: token.signature, algorithm) { return }
+            tries += 1
+            if tries == TokenKeys.triesMax { break }
+        }
+        // Another key may have signed it. Some issuers give all their keys the same id, or none.
+        guard tries == 0 else { throw refusal(of: token, at: time, .signature, "the token's signature is not valid") }
+        let name = token.keyID.map { " with kid \"\($0.prefix(64))\"" } ?? ""
+        throw refusal(of: token, at: time, .key, "there is no key\(name) for \(algorithm.rawValue)")
     }
 
     /// Returns a token with these claims, which are a JSON object, signed by HS256.

@@ -49,6 +49,18 @@ private func bytes(_ text: String) -> [UInt8] { Array(text.utf8) }
         for _ in 0..<2 { #expect(hex(try key.code(for: message)).hasSuffix(end)) }
     }
 
+    @Test(
+        "only a key that is longer than a block of its hash is hashed first",
+        arguments: [
+            (Hash.sha256, 64, "3070618169ad"), (.sha256, 65, "dd0a8b651b6e"), (.sha384, 128, "7a6f920cd42d"),
+            (.sha384, 129, "7d112ab22ccd"), (.sha512, 128, "dc0b042bde9d"), (.sha512, 129, "ecbcd9aa1406"),
+        ]
+    )
+    func longKey(hash: Hash, count: Int, end: String) throws {
+        let key = try HMACKey([UInt8](repeating: 7, count: count), hash: hash)
+        #expect(hex(try key.code(for: bytes("hello")[...])).hasSuffix(end))
+    }
+
     @Test("equality looks at every byte and at the length")
     func equality() {
         #expect(Digest.constantTimeEqual([], []))

@@ -66,7 +66,9 @@ package struct Base64: Sendable {
                     return UInt32(value)
                 }
                 for start in stride(from: 0, to: text.count, by: 4) {
-                    let group = value(at: start) << 18 | value(at: start &+ 1) << 12 | value(at: start &+ 2) << 6 | value(at: start &+ 3)
+                    let group =
+                        value(at: start) << 18 | value(at: start &+ 1) << 12 | value(at: start &+ 2) << 6
+                        | value(at: start &+ 3)
                     bytes[count] = UInt8(truncatingIfNeeded: group >> 16)
                     bytes[count &+ 1] = UInt8(truncatingIfNeeded: group >> 8)
                     bytes[count &+ 2] = UInt8(truncatingIfNeeded: group)
