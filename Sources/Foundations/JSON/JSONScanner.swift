@@ -188,7 +188,12 @@ package struct JSONScanner {
 extension JSONScanner {
     /// Some Windows editors write a byte order mark, which RFC 8259, 8.1 allows readers to ignore.
     package static func withoutByteOrderMark(_ body: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
-        body.first == 0xEF && body.starts(with: [0xEF, 0xBB, 0xBF]) ? body.dropFirst(3) : body
+        body.dropFirst(body.withUnsafeBytes(lengthOfByteOrderMark))
+    }
+
+    /// 0 if there is none.
+    @inline(__always) package static func lengthOfByteOrderMark(in body: UnsafeRawBufferPointer) -> Int {
+        body.count >= 3 && body[0] == 0xEF && body[1] == 0xBB && body[2] == 0xBF ? 3 : 0
     }
 
     /// Returns the unescaped text of a string value as UTF-8.

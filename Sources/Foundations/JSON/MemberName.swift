@@ -92,8 +92,18 @@ package struct MemberName: Equatable {
 
     @inline(__always)
     package static func ~= (literal: StaticString, name: MemberName) -> Bool {
-        let other = UnsafeRawBufferPointer(start: literal.utf8Start, count: literal.utf8CodeUnitCount)
-        return name.count == other.count && name.head == Head(other) && (other.count <= Head.size || name.isLong(other))
+        name.matches(UnsafeRawBufferPointer(start: literal.utf8Start, count: literal.utf8CodeUnitCount))
+    }
+
+    /// The same comparison for a name in a table.
+    @inline(__always) package func matches(_ text: String) -> Bool {
+        guard text.utf8.count == count else { return false }
+        var text = text
+        return text.withUTF8 { matches(UnsafeRawBufferPointer($0)) }
+    }
+
+    @inline(__always) private func matches(_ other: UnsafeRawBufferPointer) -> Bool {
+        count == other.count && head == Head(other) && (other.count <= Head.size || isLong(other))
     }
 
     @inline(never) private func isLong(_ other: UnsafeRawBufferPointer) -> Bool {

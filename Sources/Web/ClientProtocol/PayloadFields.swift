@@ -3,27 +3,33 @@ import JSON
 /// The members `data` and `b64data` of a publish that is being read.
 struct PayloadFields {
     private var json: ArraySlice<UInt8>?
-    private var bytes: ArraySlice<UInt8> = []
+    /// Nil instead of empty.
+    private var bytes: ArraySlice<UInt8>?
 
     /// Reads either member.
-    mutating func take(_ name: MemberName, _ reader: inout FieldReader) throws(JSONError) {
-        if case "data" = name { json = try reader.raw() } else { bytes = try reader.base64() }
+    @inline(__always) mutating func take(_ name: MemberName, _ reader: inout FieldReader) throws(JSONError) {
+        guard case "data" = name else {
+            let decoded = try reader.base64()
+            bytes = decoded.isEmpty ? nil : decoded
+            return
+        }
+        json = try reader.raw()
     }
 
     /// Nil if there is exactly one payload.
-    var problem: String? {
-        guard let json else { return bytes.isEmpty ? "data is missing: the message, any JSON" : nil }
+    @inline(__always) var problem: String? { json != nil && bytes == nil ? nil : problemWithoutPlainJSON }
+
+    private var problemWithoutPlainJSON: String? {
+        guard let json else { return bytes == nil ? "data is missing: the message, any JSON" : nil }
         // Some libraries always send `data`, and leave it empty if they send `b64data`.
-        if bytes.isEmpty || ["null", "\"\"", "{}", "[]"].contains(where: { json.elementsEqual($0.utf8) }) {
-            return nil
-        }
-        return "data and b64data are both set: choose one"
+        let isEmpty = ["null", "\"\"", "{}", "[]"].contains { json.elementsEqual($0.utf8) }
+        return isEmpty ? nil : "data and b64data are both set: choose one"
     }
 
     /// Call it once all other members are read.
-    func assign(to request: inout PublishRequest, _ encodedJSON: Base64JSON) {
-        request.data = bytes.isEmpty ? json ?? [] : bytes
-        request.isBinary = !bytes.isEmpty
-        if request.isBinary, bytes.withUnsafeBytes(PayloadForm.isJSON) { encodedJSON.apply(to: &request) }
+    @inline(__always) func assign(to request: inout PublishRequest, _ encodedJSON: Base64JSON) {
+        request.isBinary = bytes != nil
+        request.data = bytes ?? json ?? []
+        if let bytes, bytes.withUnsafeBytes(PayloadForm.isJSON) { encodedJSON.apply(to: &request) }
     }
 }

@@ -5,17 +5,24 @@ import Primitives
 /// sets `isBad`, so that the command can be answered with 107 instead of closing the connection.
 struct FieldReader {
     var scanner: JSONScanner
-    let frame: ArraySlice<UInt8>
+    private let frame: ArraySlice<UInt8>
+    /// The index in `frame` at which the scanned buffer begins.
+    private let origin: Int
     private let depthLimit: Int
     /// Some member had the wrong type or exceeded a limit.
     var isBad = false
     /// Field names match in any letter case.
     var ignoresCase = true
 
-    /// - Parameter depthLimit: applies to values that are forwarded. Other values may be nested to any depth.
-    init(_ raw: UnsafeRawBufferPointer, frame: ArraySlice<UInt8>, from position: Int, depthLimit: Int) {
+    /// - Parameters:
+    ///   - skipped: how many bytes of `frame` come before `raw`.
+    ///   - depthLimit: applies to values that are forwarded. Other values may be nested to any depth.
+    @inline(__always)
+    init(_ raw: UnsafeRawBufferPointer, frame: ArraySlice<UInt8>, skipped: Int = 0, from position: Int, depthLimit: Int)
+    {
         self.scanner = JSONScanner(raw, from: position, depthLimit: .max)
         self.frame = frame
+        origin = frame.startIndex + skipped
         self.depthLimit = depthLimit
     }
 
@@ -45,6 +52,15 @@ struct FieldReader {
         return true
     }
 
+    /// Like `object`, but members that are null count as missing, except for a payload.
+    @inline(__always)
+    mutating func fields(_ body: (MemberName, inout FieldReader) throws(JSONError) -> Void) throws(JSONError) {
+        try object { (reader, name) throws(JSONError) in
+            if !("data" ~= name), try reader.skipNull() { return }
+            try body(name, &reader)
+        }
+    }
+
     /// Reads the elements of the next array. `body` must read exactly one value per call. Any other value, and elements
     /// beyond the limit, are skipped and set `isBad`.
     mutating func list(limit: Int, _ body: (inout FieldReader) throws(JSONError) -> Void) throws(JSONError) {
@@ -62,7 +78,7 @@ struct FieldReader {
     }
 
     func slice(_ range: Range<Int>) -> ArraySlice<UInt8> {
-        frame[(frame.startIndex + range.lowerBound)..<(frame.startIndex + range.upperBound)]
+        frame[(origin + range.lowerBound)..<(origin + range.upperBound)]
     }
 
     func content(_ value: JSONValue) -> ArraySlice<UInt8> {
@@ -72,7 +88,7 @@ struct FieldReader {
     mutating func skip() throws(JSONError) { _ = try scanner.value() }
 
     /// Skips the next value if it is null, and returns whether it was.
-    mutating func skipNull() throws(JSONError) -> Bool {
+    @inline(__always) mutating func skipNull() throws(JSONError) -> Bool {
         guard try scanner.peek() == UInt8(ascii: "n") else { return false }
         try skip()
         return true

@@ -11,63 +11,86 @@ struct CallList {
     private var calls: [ServerCall] = []
     private var rooms = 0
     private var lists = 0
+    /// Set once the calls exceed a limit. No more are read then.
+    private var excess: String?
 
-    private mutating func add(_ decode: () throws(BodyRefusal) -> ServerCall) throws(BodyRefusal) {
-        let call: ServerCall
-        do { call = try decode() } catch { call = .invalid(error.error) }
-        calls.append(call)
-        rooms += max(1, call.steps.count)
+    private mutating func add(_ call: consuming ServerCall) {
+        rooms += max(1, call.stepCount)
         lists += call.listCount
-        guard rooms <= roomLimit else {
-            throw BodyRefusal(isJSON: false, message: "a \(kind) may name at most \(roomLimit) rooms: split it")
+        calls.append(call)
+        if rooms > roomLimit {
+            excess = "a \(kind) may name at most \(roomLimit) rooms: split it"
+        } else if lists > ServerAPI.listLimit {
+            excess = "a \(kind) may have at most \(ServerAPI.listLimit) commands that answer with lists: split it"
         }
-        guard lists <= ServerAPI.listLimit else {
-            let message = "a \(kind) may have at most \(ServerAPI.listLimit) commands that answer with lists: split it"
-            throw BodyRefusal(isJSON: false, message: message)
-        }
+    }
+
+    private func finish() throws(BodyRefusal) -> [ServerCall] {
+        if let excess { throw BodyRefusal(isJSON: false, message: excess) }
+        return calls
     }
 
     // MARK: Batches
 
+    private static let batchFields = [
+        ("commands", "a list of at most \(ServerAPI.channelLimit) objects, each with one method"),
+        ("parallel", "true or false"),
+    ]
+
     static func batch(_ body: ArraySlice<UInt8>, _ limits: ClientProtocolLimits) throws(BodyRefusal) -> ServerCall {
-        var commands: [ArraySlice<UInt8>]?
-        var isParallel = false
+        var list = CallList(kind: "batch", roomLimit: ServerAPI.channelLimit)
+        var (hasCommands, isParallel) = (false, false)
         let example: StaticString = #"{"commands":[{"publish":{"channel":"news","data":"hello"}}]}"#
-        let fields = [
-            ("commands", "a list of at most \(ServerAPI.channelLimit) objects, each with one method"),
-            ("parallel", "true or false"),
-        ]
         do {
-            try ServerAPI.readFields(body, limits, fields, example: example) { (name, reader) throws(JSONError) in
+            try ServerAPI.readFields(body, limits, batchFields, example: example) { (name, reader) throws(JSONError) in
                 guard case "commands" = name else {
                     isParallel = try reader.boolean()
                     return
                 }
-                commands = []
+                hasCommands = true
                 try reader.list(limit: ServerAPI.channelLimit) { (reader) throws(JSONError) in
-                    let value = try reader.scanner.value()
-                    commands?.append(reader.slice(value.range))
+                    guard list.excess == nil else { return try reader.skip() }
+                    list.add(try nextCommand(&reader, index: list.calls.count, limits))
                 }
             }
         } catch {
             // Libraries expect `replies` in every response with status 200.
             throw BodyRefusal(isJSON: false, message: error.message)
         }
-        guard let commands else { throw BodyRefusal(isJSON: false, message: "commands is missing, as in \(example)") }
-        var list = CallList(kind: "batch", roomLimit: ServerAPI.channelLimit)
-        for (index, text) in commands.enumerated() {
-            var path = "commands[\(index)]"
-            try list.add { () throws(BodyRefusal) in
-                do throws(BodyRefusal) {
-                    let (method, body) = try command(text, limits)
-                    path += "." + method.rawValue
-                    return try ServerAPI.decode(method, body, limits: limits)
-                } catch {
-                    throw BodyRefusal(isJSON: true, message: "\(path): \(error.message)")
-                }
-            }
+        guard hasCommands else { throw BodyRefusal(isJSON: false, message: "commands is missing, as in \(example)") }
+        return .batch(try list.finish(), isParallel: isParallel)
+    }
+
+    /// Only invalid JSON is thrown, because that leaves no way to the next command.
+    private static func nextCommand(_ reader: inout FieldReader, index: Int, _ limits: ClientProtocolLimits)
+        throws(JSONError) -> ServerCall
+    {
+        let (start, wasBad) = (reader.scanner, reader.isBad)
+        if let request = try? validPublish(&reader, limits) { return .publish(request) }
+        (reader.scanner, reader.isBad) = (start, wasBad)
+        let value = try reader.scanner.value()
+        var method: ServerMethod?
+        do {
+            let command = try command(reader.slice(value.range), limits)
+            method = command.0
+            return try ServerAPI.decode(command.0, command.body, limits: limits)
+        } catch {
+            let path = "commands[\(index)]" + (method.map { "." + $0.rawValue } ?? "")
+            return .invalid(BodyRefusal(isJSON: true, message: "\(path): \(error.message)").error)
         }
-        return .batch(list.calls, isParallel: isParallel)
+    }
+
+    /// Reads `{"publish":{…}}` in place, so that its payload is scanned once. Any other command is cut out first.
+    private static func validPublish(_ reader: inout FieldReader, _ limits: ClientProtocolLimits) throws(JSONError)
+        -> PublishRequest?
+    {
+        try reader.scanner.enterObject()
+        guard let name = try reader.scanner.nextMember(),
+            case "publish" = MemberName(name, reader.scanner, ignoresCase: true)
+        else { return nil }
+        var fields = PublishFields(limits: limits, isBroadcast: false)
+        try fields.read(&reader)
+        return try reader.scanner.nextMember() == nil ? try? fields.finish() : nil
     }
 
     private static func command(_ text: ArraySlice<UInt8>, _ limits: ClientProtocolLimits) throws(BodyRefusal)
@@ -91,16 +114,18 @@ struct CallList {
 
     // MARK: Pipelines
 
+    private static let namedFields = [("method", "the name of a method"), ("params", "an object"), ("id", "any JSON")]
+
     /// Returns a single call as itself.
     static func pipeline(_ body: ArraySlice<UInt8>, _ limits: ClientProtocolLimits) throws(BodyRefusal) -> ServerCall {
         let lines = try body.withUnsafeBytes { values(in: $0) }.get()
         guard lines.count > 1 else { return try namedCall(body, limits) }
         var list = CallList(kind: "pipeline", roomLimit: pipelineLimit)
-        for line in lines {
+        for line in lines where list.excess == nil {
             let text = body.dropFirst(line.lowerBound).prefix(line.count)
-            try list.add { () throws(BodyRefusal) in try namedCall(text, limits) }
+            do { list.add(try namedCall(text, limits)) } catch { list.add(.invalid(error.error)) }
         }
-        return .pipeline(list.calls)
+        return .pipeline(try list.finish())
     }
 
     /// Leaves an error in the first value to `readBody`, which knows more causes.
@@ -124,8 +149,7 @@ struct CallList {
         var name = ""
         var parameters: ArraySlice<UInt8> = []
         let example: StaticString = #"{"method":"publish","params":{"channel":"news","data":"hello"}}"#
-        let fields = [("method", "the name of a method"), ("params", "an object"), ("id", "any JSON")]
-        try ServerAPI.readFields(text, limits, fields, example: example) { (field, reader) throws(JSONError) in
+        try ServerAPI.readFields(text, limits, namedFields, example: example) { (field, reader) throws(JSONError) in
             switch field {
             case "method": name = try reader.keyword()
             case "params":

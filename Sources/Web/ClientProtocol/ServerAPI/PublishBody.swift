@@ -1,5 +1,4 @@
 import JSON
-import Primitives
 
 /// Why the body of a server API request was refused, explained for the developer of the caller.
 package struct BodyRefusal: Error, Equatable, Sendable {
@@ -18,10 +17,10 @@ extension ServerAPI {
         limits: ClientProtocolLimits = ClientProtocolLimits()
     ) throws(BodyRefusal) -> PublishRequest {
         var fields = PublishFields(limits: limits, isBroadcast: false)
-        try readBody(body, limits, example: #"{"channel":"news","data":"hello"}"#) { (name, reader) throws(JSONError) in
-            try fields.take(name, &reader)
+        try readObject(body, limits, example: #"{"channel":"news","data":"hello"}"#) { (reader) throws(JSONError) in
+            try fields.read(&reader)
         }
-        return try fields.finish().get()
+        return try fields.finish()
     }
 
     /// Reads the body of a broadcast, which has `channels` in place of `channel`. Returns a publish for each of them.
@@ -30,11 +29,11 @@ extension ServerAPI {
         limits: ClientProtocolLimits
     ) throws(BodyRefusal) -> [PublishRequest] {
         var fields = PublishFields(limits: limits, isBroadcast: true)
-        try readBody(body, limits, example: #"{"channels":["a","b"],"data":1}"#) { (name, reader) throws(JSONError) in
-            try fields.take(name, &reader)
+        try readObject(body, limits, example: #"{"channels":["a","b"],"data":1}"#) { (reader) throws(JSONError) in
+            try fields.read(&reader)
         }
-        var request = try fields.finish().get()
-        return fields.channels.map { channel in
+        var request = try fields.finish()
+        return (fields.channels ?? []).map { channel in
             request.channel = channel
             return request
         }
@@ -50,15 +49,27 @@ extension ServerAPI {
         example: StaticString,
         _ take: (MemberName, inout FieldReader) throws(JSONError) -> Void
     ) throws(BodyRefusal) {
-        let body = JSONScanner.withoutByteOrderMark(body)
-        let problem = body.withUnsafeBytes { raw -> String? in
-            if let problem = wholeProblem(raw, example) { return problem }
-            var reader = FieldReader(raw, frame: body, from: 0, depthLimit: limits.depth)
+        try readObject(body, limits, example: example) { (reader) throws(JSONError) in try reader.fields(take) }
+    }
+
+    /// Lets `read` read the object that a body must consist of, and words the errors.
+    @inline(__always)
+    private static func readObject(
+        _ body: ArraySlice<UInt8>,
+        _ limits: ClientProtocolLimits,
+        example: StaticString,
+        _ read: (inout FieldReader) throws(JSONError) -> Void
+    ) throws(BodyRefusal) {
+        let problem = body.withUnsafeBytes { whole -> String? in
+            let skipped = JSONScanner.lengthOfByteOrderMark(in: whole)
+            let raw = UnsafeRawBufferPointer(rebasing: whole[skipped...])
+            var reader = FieldReader(raw, frame: body, skipped: skipped, from: 0, depthLimit: limits.depth)
+            reader.scanner.skipWhitespace()
+            let start = reader.scanner.position
+            guard start < raw.count, raw[start] == UInt8(ascii: "{"), raw.count < start + 2 || raw[start + 1] != 0
+            else { return wholeProblem(raw, isBlank: start == raw.count, example) }
             do throws(JSONError) {
-                try reader.object { (reader, name) throws(JSONError) in
-                    if !("data" ~= name), try reader.skipNull() { return }
-                    try take(name, &reader)
-                }
+                try read(&reader)
                 try reader.scanner.expectEnd()
                 return nil
             } catch {
@@ -84,11 +95,8 @@ extension ServerAPI {
     }
 
     /// Describes the problem of a body that does not start like a JSON object.
-    private static func wholeProblem(_ raw: UnsafeRawBufferPointer, _ example: StaticString) -> String? {
-        guard let start = raw.firstIndex(where: { ![0x20, 0x09, 0x0A, 0x0D].contains($0) }) else {
-            return "the body is empty: it must be a JSON object such as \(example)"
-        }
-        if raw[start] == UInt8(ascii: "{"), raw.count < start + 2 || raw[start + 1] != 0 { return nil }
+    private static func wholeProblem(_ raw: UnsafeRawBufferPointer, isBlank: Bool, _ example: StaticString) -> String {
+        if isBlank { return "the body is empty: it must be a JSON object such as \(example)" }
         if [0, 0xFE, 0xFF].contains(raw[0]) || raw.count > 1 && raw[1] == 0 {
             return "the body is UTF-16 or UTF-32: send it as UTF-8"
         }
@@ -110,126 +118,5 @@ extension ServerAPI {
             }
             return message
         }
-    }
-}
-
-/// The members of a publish that is being read.
-private struct PublishFields {
-    /// The supported fields and their types. `ttl_ms`, `producer` and those for scheduling are our own.
-    private static let known: [(name: StaticString, form: String)] = [
-        ("channel", ServerAPI.channelForm),
-        ("data", "JSON with at most 64 levels"),
-        ("b64data", "a base64 string"),
-        ("idempotency_key", "a string of at most 255 bytes"),
-        ("ttl_ms", "a whole number of milliseconds, such as 5000"),
-        ("tags", "an object whose values are strings"),
-        ("producer", #"an object of "id", a string, and "epoch" and "seq", whole numbers"#),
-        ("skip_history", "true or false"),
-        ("delta", "true or false"),
-        ("version", "a whole number"),
-        ("version_epoch", "a string"),
-        ("publish_at_ms", "a whole number of milliseconds since 1970, not of seconds"),
-        ("publish_at", ISOTime.form),
-        ("delay_ms", "a whole number of milliseconds, at most ten years"),
-        ("schedule_id", ServerAPI.scheduleIDForm),
-    ]
-    private static let knownOfBroadcast: [(name: StaticString, form: String)] =
-        [("channels", "a list of at most \(ServerAPI.channelLimit) names of rooms")] + Array(known.dropFirst())
-
-    private let limits: ClientProtocolLimits
-    private let isBroadcast: Bool
-    private(set) var channels: [ArraySlice<UInt8>] = []
-    private var request = PublishRequest()
-    private var payload = PayloadFields()
-    private var schedule = ScheduleFields()
-    private var hasDelay = false
-    /// The first problem found. Others may be consequences of it.
-    private var problem: String?
-
-    init(limits: ClientProtocolLimits, isBroadcast: Bool) {
-        self.limits = limits
-        self.isBroadcast = isBroadcast
-    }
-
-    mutating func take(_ name: MemberName, _ reader: inout FieldReader) throws(JSONError) {
-        let all = isBroadcast ? PublishFields.knownOfBroadcast : PublishFields.known
-        guard let known = all.first(where: { $0.name ~= name }) else {
-            let fields = all.map { $0.name.description }
-            note(ServerAPI.unknown(String(decoding: reader.text(name), as: UTF8.self), among: fields))
-            return try reader.skip()
-        }
-        reader.scanner.skipWhitespace()
-        let before = reader.scanner
-        switch name {
-        case "channels":
-            try reader.list(limit: ServerAPI.channelLimit) { (reader) throws(JSONError) in
-                let channel = try reader.channel(limit: limits.channel)
-                channels.append(channel)
-            }
-        case "data", "b64data": try payload.take(name, &reader)
-        case "publish_at" where try reader.scanner.peek() != UInt8(ascii: "\""):
-            note("publish_at must be \(ISOTime.form): did you mean publish_at_ms?")
-            try reader.skip()
-        case "publish_at", "publish_at_ms":
-            let time = try reader.time(unit: 1)
-            guard time > 0 else { break }
-            if schedule.time > 0 { note("publish_at and publish_at_ms are both set: choose one") }
-            if time > ScheduleFields.latest { note("\(known.name) must be before the year 2200") }
-            if time < ScheduleFields.earliest { reader.isBad = true }
-            schedule.time = time
-        case "delay_ms":
-            hasDelay = true
-            schedule.delay = try reader.number(limit: ScheduleFields.longest)
-        case "schedule_id": schedule.id = try reader.text(limit: 255)
-        // `delta` concerns how the server sends the message to subscribers. It does not change the message, so it can
-        // be ignored.
-        case "delta":
-            if try reader.scanner.value().kind != .boolean { request.unsupported.append("delta") }
-        default: try request.member(name, &reader, limits)
-        }
-        if case "producer" = name { try checkProducer(before) }
-        if reader.isBad {
-            reader.isBad = false
-            let value = reader.slice(before.position..<reader.scanner.position)
-            let shown = value.count <= 40 ? ", not \(String(decoding: value, as: UTF8.self))" : ""
-            note("\(known.name) must be \(known.form)\(shown)")
-        }
-    }
-
-    /// Checks the names of the producer's members.
-    private mutating func checkProducer(_ start: JSONScanner) throws(JSONError) {
-        var scanner = start
-        guard try scanner.peek() == UInt8(ascii: "{") else { return }
-        try scanner.enterObject()
-        while let token = try scanner.nextMember() {
-            let name = String(decoding: scanner.text(token), as: UTF8.self)
-            let fields = ["id", "epoch", "seq"]
-            guard try scanner.value().kind != .null, !fields.contains(name.lowercased()) else { continue }
-            note("producer: " + ServerAPI.unknown(name, among: fields))
-        }
-    }
-
-    private mutating func note(_ text: String) { if problem == nil { problem = text } }
-
-    func finish() -> Result<PublishRequest, BodyRefusal> {
-        var request = request
-        var problem = problem
-        if request.channel.isEmpty, channels.isEmpty {
-            let missing = isBroadcast ? "channels is missing, or empty" : "channel is missing: the name of the room"
-            problem = problem ?? missing
-        }
-        payload.assign(to: &request, limits.base64JSON)
-        problem = problem ?? payload.problem
-        if schedule.time > 0 || hasDelay {
-            request.schedule = schedule
-            if schedule.time > 0, hasDelay {
-                problem = problem ?? "publish_at_ms and delay_ms are both set: choose one"
-            }
-            if request.producer != nil { problem = problem ?? "a scheduled message has no producer: leave it out" }
-        } else if !schedule.id.isEmpty {
-            problem = problem ?? "schedule_id needs publish_at_ms or delay_ms"
-        }
-        if let problem { return .failure(BodyRefusal(isJSON: true, message: problem)) }
-        return .success(request)
     }
 }

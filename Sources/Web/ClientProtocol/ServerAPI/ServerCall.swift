@@ -34,7 +34,8 @@ package enum ServerMethod: String, CaseIterable, Sendable {
     var needsFields: Bool { self != .info && self != .channels && self != .connections }
 }
 
-/// What a request to the server API asks for. Its byte slices share the storage of the body.
+/// What a request to the server API asks for. Its byte slices share the storage of the body. The large
+/// cases are indirect, so that the frequent ones are cheap to pass on.
 package enum ServerCall: Equatable, Sendable {
     /// A new message, or a change to an earlier one.
     case publish(PublishRequest)
@@ -56,21 +57,45 @@ package enum ServerCall: Equatable, Sendable {
     /// Lists the room's scheduled messages.
     case scheduled(channel: ArraySlice<UInt8>, after: ScheduleCursor, limit: Int)
     case unschedule(channel: ArraySlice<UInt8>, id: ArraySlice<UInt8>)
-    case sessions(SessionCall)
+    indirect case sessions(SessionCall)
     /// Returns a room's delivery statistics.
-    case report(SessionCall, channel: ArraySlice<UInt8>)
+    indirect case report(SessionCall, channel: ArraySlice<UInt8>)
     indirect case table(TableCall)
     /// Sends a webhook's dead letters again.
     case webhookRetry(name: String)
 
     /// The calls that this one consists of, in order. Each of them is one request to the broker, or to all nodes.
     package var steps: [ServerCall] {
+        var steps: [ServerCall] = []
+        steps.reserveCapacity(stepCount)
+        appendSteps(to: &steps)
+        return steps
+    }
+
+    private func appendSteps(to steps: inout [ServerCall]) {
         switch self {
-        case .broadcast(let requests): requests.map { .publish($0) }
-        case .batch(let calls, _), .pipeline(let calls): calls.flatMap(\.steps)
-        case .changes(let request): [.history(request)]
-        case .report(let call, let channel): [.sessions(call), .history(HistoryRequest(channel: channel))]
-        default: [self]
+        case .broadcast(let requests): for request in requests { steps.append(.publish(request)) }
+        case .batch(let calls, _), .pipeline(let calls): for call in calls { call.appendSteps(to: &steps) }
+        case .changes(let request): steps.append(.history(request))
+        case .report(let call, let channel): steps += [.sessions(call), .history(HistoryRequest(channel: channel))]
+        default: steps.append(self)
+        }
+    }
+
+    /// The call is its own only step.
+    @inline(__always) package var isStep: Bool {
+        switch self {
+        case .broadcast, .batch, .pipeline, .changes, .report: false
+        default: true
+        }
+    }
+
+    package var stepCount: Int {
+        switch self {
+        case .broadcast(let requests): requests.count
+        case .batch(let calls, _), .pipeline(let calls): calls.reduce(0) { $0 + $1.stepCount }
+        case .report: 2
+        default: 1
         }
     }
 
@@ -103,9 +128,7 @@ extension ServerAPI {
         case .messageRemove: return .publish(try PublishRequest.readChange(.remove, body, limits))
         case .messageErase: return try decodeErase(body, limits)
         case .history: return .history(try decodeHistory(body, limits))
-        case .mapReadStream:
-            let position = [("since_offset", "a whole number"), ("since_epoch", "a string")]
-            return .changes(try decodeHistory(body, limits, moreFields: position))
+        case .mapReadStream: return .changes(try decodeHistory(body, limits, fields: changesFields))
         case .mapPublish, .mapRemove, .mapReadState, .mapStats, .mapClear:
             return .table(try TableCall(method, body, limits))
         case .webhookRetry:
@@ -174,21 +197,23 @@ extension ServerAPI {
         return .erase(channel: channel, offset: position.offset, epoch: position.epoch)
     }
 
+    private static let pageFields = [
+        ("limit", "a whole number, or -1 for a full page"),
+        ("since", #"an object of "offset", a whole number, and "epoch", a string"#),
+        ("reverse", "true or false"),
+    ]
+    static let historyFields =
+        pageFields + [("tf", "a filter"), ("folded", "true or false"), ("offset", "a whole number")]
+    private static let changesFields = pageFields + [("since_offset", "a whole number"), ("since_epoch", "a string")]
+
     static func decodeHistory(
         _ body: ArraySlice<UInt8>,
         _ limits: ClientProtocolLimits,
-        moreFields: [(String, String)] = [
-            ("tf", "a filter"), ("folded", "true or false"), ("offset", "a whole number"),
-        ]
+        fields: [(String, String)] = historyFields
     ) throws(BodyRefusal) -> HistoryRequest {
         var request = HistoryRequest()
         var since = StreamPosition()
-        let fields = [
-            ("limit", "a whole number, or -1 for a full page"),
-            ("since", #"an object of "offset", a whole number, and "epoch", a string"#),
-            ("reverse", "true or false"),
-        ]
-        let channel = try readRoom(body, limits, fields + moreFields) { (name, reader) throws(JSONError) in
+        let channel = try readRoom(body, limits, fields) { (name, reader) throws(JSONError) in
             switch name {
             case "offset": request.offset = try reader.number()
             case "since_offset": since.offset = try reader.number()
@@ -216,8 +241,8 @@ extension ServerAPI {
         _ read: (MemberName, inout FieldReader) throws(JSONError) -> Void
     ) throws(BodyRefusal) -> ArraySlice<UInt8> {
         var channel: ArraySlice<UInt8> = []
-        let fields = [("channel", channelForm)] + fields
-        try readFields(body, limits, fields, example: #"{"channel":"news"}"#) { (name, reader) throws(JSONError) in
+        try readFields(body, limits, fields, hasChannel: true, example: #"{"channel":"news"}"#) {
+            (name, reader) throws(JSONError) in
             if case "channel" = name {
                 channel = try reader.channel(limit: limits.channel)
             } else {
@@ -230,8 +255,6 @@ extension ServerAPI {
         return channel
     }
 
-    /// How the libraries for Go and .NET spell two fields.
-    private static let aliases: [String: StaticString] = ["clientwhitelist": "whitelist", "channelparams": "channel"]
     /// Fields of Centrifugo's API that libraries send with an empty value if their caller has not set them.
     private static let unsupportedFields: Set = [
         "session", "override", "label_filter", "all_users", "info", "score", "stream_data", "b64stream_data",
@@ -241,31 +264,47 @@ extension ServerAPI {
 
     /// - Parameters:
     ///   - fields: the name of each field, and what it must be.
+    ///   - hasChannel: `channel` comes before them.
     ///   - read: reads one of them.
     static func readFields(
         _ body: ArraySlice<UInt8>,
         _ limits: ClientProtocolLimits,
         _ fields: [(String, String)],
+        hasChannel: Bool = false,
         example: StaticString,
         _ read: (MemberName, inout FieldReader) throws(JSONError) -> Void
     ) throws(BodyRefusal) {
         var problem: String?
         try readBody(body, limits, example: example) { (name, reader) throws(JSONError) in
-            let name = aliases[name.text].map(name.renamed) ?? name
-            let text = name.text
-            guard let form = fields.first(where: { $0.0 == text })?.1 else {
-                let isUnused = try reader.isUnused()
-                if unsupportedFields.contains(text) {
-                    if !isUnused { problem = problem ?? "\(text) is not supported: leave it out" }
-                } else if !obsoleteFields.contains(text) {
-                    problem =
-                        problem ?? unknown(String(decoding: reader.text(name), as: UTF8.self), among: fields.map(\.0))
+            // How the libraries for Go and .NET spell two fields.
+            let name =
+                switch name {
+                case "clientwhitelist": name.renamed("whitelist")
+                case "channelparams": name.renamed("channel")
+                default: name
                 }
+            let isChannel = hasChannel && "channel" ~= name
+            let row = isChannel ? nil : fields.indices.first { name.matches(fields[$0].0) }
+            guard isChannel || row != nil else {
+                guard problem == nil else { return try reader.skip() }
+                problem = try skipUnknown(name, &reader, among: (hasChannel ? ["channel"] : []) + fields.map(\.0))
                 return
             }
             try read(name, &reader)
-            if reader.isBad { problem = problem ?? "\(text) must be \(form)" }
+            if reader.isBad { problem = problem ?? "\(name.text) must be \(row.map { fields[$0].1 } ?? channelForm)" }
         }
         if let problem { throw BodyRefusal(isJSON: true, message: problem) }
+    }
+
+    /// Returns why the field is refused, unless it can be ignored.
+    private static func skipUnknown(
+        _ name: MemberName,
+        _ reader: inout FieldReader,
+        among known: @autoclosure () -> [String]
+    ) throws(JSONError) -> String? {
+        let (text, isUnused) = (name.text, try reader.isUnused())
+        if unsupportedFields.contains(text) { return isUnused ? nil : "\(text) is not supported: leave it out" }
+        if obsoleteFields.contains(text) { return nil }
+        return unknown(String(decoding: reader.text(name), as: UTF8.self), among: known())
     }
 }
