@@ -6,8 +6,8 @@ import PackageDescription
 
 /// Release builds: other modules call these on hot paths, and are optimized together with them.
 let hot: Set = [
-    "Access", "ClientProtocol", "EventLoops", "FanOut", "HTTP", "Hubs", "JSON", "Locks", "LogFormat", "PeerProtocol",
-    "Primitives", "RESP", "Raft", "Rooms", "Tracing", "WebSocket",
+    "Access", "EventLoops", "FanOut", "HTTP", "Hubs", "JSON", "Locks", "LogFormat", "PeerProtocol", "Primitives",
+    "RESP", "Raft", "Rooms", "Tracing", "WebSocket",
 ]
 /// Release builds: these run once or mostly wait, so that optimizing them would only lengthen the build.
 let cold: Set = [
@@ -45,9 +45,9 @@ let fuzzSanitizers = "-sanitize=fuzzer,address"
     if isOptimized || fuzzes || !large.contains(name) {
         debug += ["-wmo", "-disable-batch-mode", "-num-threads", "2", "-no-emit-module-separately-wmo"]
     }
-    var release = ["-enforce-exclusivity=unchecked"]
-    release.append(hot.contains(name) ? "-enable-cmo-everything" : "-cross-module-optimization")
+    var release = ["-enforce-exclusivity=unchecked", "-cross-module-optimization"]
     release += ["-Xfrontend", "-function-sections", "-Xfrontend", "-internalize-at-link"]
+    if hot.contains(name) { release.append("-enable-testing") }
     if cold.contains(name) { release.append("-Onone") }
     if shipped.contains(name) { release.append("-static-stdlib") }
 
