@@ -20,7 +20,7 @@ extension ClientSession {
             let rawValue: UInt8
         }
 
-        /// What a subscription only has while it is pending, or with a token or acknowledgements.
+        /// What a subscription only has with a token, acknowledgements, deltas or folding.
         private struct Terms: SparseValue {
             var cursor: [UInt8] = []
             var tokenDeadline = Instant.distantFuture
@@ -31,52 +31,92 @@ extension ClientSession {
             var sharesCursor = false
             var wantsDeltas = false
             var isFolded = false
-            var pending: UInt64?
 
             static var blank: Terms { Terms() }
             var isBlank: Bool {
-                pending == nil && ackWindow == nil && tokenEnd == nil && tokenDeadline == .distantFuture
+                ackWindow == nil && tokenEnd == nil && tokenDeadline == .distantFuture
                     && cursor.isEmpty
                     && details.isEmpty && !isGrantedByHook && !sharesCursor && !wantsDeltas && !isFolded
+            }
+        }
+
+        private struct Flags: OptionSet {
+            static let isPending = Flags(rawValue: 1)
+            static let isServerSide = Flags(rawValue: 2)
+            static let recovers = Flags(rawValue: 4)
+            static let rejectsUnrecovered = Flags(rawValue: 8)
+            static let isPromised = Flags(rawValue: 16)
+            static let hasToken = Flags(rawValue: 32)
+            static let wantsJoinLeave = Flags(rawValue: 64)
+
+            let rawValue: UInt8
+
+            subscript(flag: Flags) -> Bool {
+                get { contains(flag) }
+                set { self = newValue ? union(flag) : subtracting(flag) }
             }
         }
 
         // Each idle connection has several memberships, so the fields are ordered to leave no padding.
         private var nameBytes: [UInt8]
         @Sparse private var terms: Terms
-        /// -1 until the broker has answered.
-        var room: HubRoomID = -1
+        /// Holds `pending`, and then `room`.
+        private var number: UInt64
         /// The index of the room's namespace.
         var namespace: Int32
-        /// The server chose the room: it is in the connect reply, or `/ws` clients are in it from the start.
-        let isServerSide: Bool
-        /// The client has named a position to continue from.
-        var recovers = false
-        /// The subscription must fail if it cannot continue from that position.
-        var rejectsUnrecovered = false
-        /// The client was told that it continues from its position, before the room's owner had confirmed this.
-        var isPromised = false
-        /// The client has a `RoomGrant`, such as a subscription token, which may be its only authorization for the
-        /// room.
-        var hasToken = false
-        /// The client requested join and leave events.
-        var wantsJoinLeave = false
+        /// Lets a search pass over other rooms without reading their names.
+        fileprivate let fingerprint: UInt8
+        private var flags: Flags
         var map = MapRequest.Kind.none
         var stay = Stay.none
 
-        init(name: RoomName, pending: UInt64, namespace: Int32, isServerSide: Bool, details: RoomDetails?) {
+        init(name: RoomName, pending: UInt64, namespace: Int32, isServerSide: Bool) {
             nameBytes = Array(name.bytes)
+            number = pending
             self.namespace = namespace
-            self.isServerSide = isServerSide
-            terms = Terms(pending: pending)
-            if let details { self.details = details }
+            fingerprint = Membership.fingerprint(of: name)
+            flags = isServerSide ? [.isPending, .isServerSide] : .isPending
+        }
+
+        fileprivate static func fingerprint(of name: RoomName) -> UInt8 {
+            UInt8(truncatingIfNeeded: name.bytes.withUnsafeBytes { QuickHash.hash($0, seed: 0) })
         }
 
         var name: RoomName { RoomName(nameBytes) }
-        /// The number of the subscribe request, until the broker has answered it.
+        /// -1 until the broker has answered.
+        var room: HubRoomID { flags.contains(.isPending) ? -1 : HubRoomID(truncatingIfNeeded: number) }
+        /// The number of the subscribe request, until the broker has answered it. Setting it resets `room`.
         var pending: UInt64? {
-            get { $terms?.pending }
-            set { terms.pending = newValue }
+            get { flags.contains(.isPending) ? number : nil }
+            set { (number, flags[.isPending]) = (newValue ?? .max, newValue != nil) }
+        }
+        /// The server chose the room: it is in the connect reply, or `/ws` clients are in it from the start.
+        var isServerSide: Bool { flags.contains(.isServerSide) }
+        /// The client has named a position to continue from.
+        var recovers: Bool {
+            get { flags.contains(.recovers) }
+            set { flags[.recovers] = newValue }
+        }
+        /// The subscription must fail if it cannot continue from that position.
+        var rejectsUnrecovered: Bool {
+            get { flags.contains(.rejectsUnrecovered) }
+            set { flags[.rejectsUnrecovered] = newValue }
+        }
+        /// The client was told that it continues from its position, before the room's owner had confirmed this.
+        var isPromised: Bool {
+            get { flags.contains(.isPromised) }
+            set { flags[.isPromised] = newValue }
+        }
+        /// The client has a `RoomGrant`, such as a subscription token, which may be its only authorization for the
+        /// room.
+        var hasToken: Bool {
+            get { flags.contains(.hasToken) }
+            set { flags[.hasToken] = newValue }
+        }
+        /// The client requested join and leave events.
+        var wantsJoinLeave: Bool {
+            get { flags.contains(.wantsJoinLeave) }
+            set { flags[.wantsJoinLeave] = newValue }
         }
         var isGrantedByHook: Bool {
             get { $terms?.isGrantedByHook ?? false }
@@ -98,6 +138,7 @@ extension ClientSession {
         }
         var grant: RoomGrant.Source? { hasToken ? (isGrantedByHook ? .hook : .token) : nil }
         var hasData: Bool { $terms?.details.data.isEmpty == false }
+        var recoversCache: Bool { $terms?.details.recoversCache ?? false }
         var mayPublish: Bool { $terms?.details.mayPublish ?? false }
         var ackWindow: UInt32? {
             get { $terms?.ackWindow }
@@ -125,7 +166,7 @@ extension ClientSession {
 
         /// Adopts the storage of `shared`, so that the members of a room need only one copy of its name.
         mutating func enter(_ room: HubRoomID, named shared: RoomName) {
-            self.room = room
+            (number, flags[.isPending]) = (UInt64(truncatingIfNeeded: room), false)
             if shared == name { nameBytes = Array(shared.bytes) }
         }
 
@@ -142,16 +183,19 @@ extension ClientSession {
     private static let fewMemberships = 32
 
     final func row(of name: RoomName) -> Int? {
-        guard memberships.count > ClientSession.fewMemberships else {
-            return memberships.firstIndex { $0.name == name }
+        let count = memberships.count
+        guard count <= ClientSession.fewMemberships else { return extras.rows?[name].map { Int($0) } }
+        let fingerprint = Membership.fingerprint(of: name)
+        for row in 0..<count where memberships[row].fingerprint == fingerprint {
+            if memberships[row].name == name { return row }
         }
-        return extras.rows?[name].map { Int($0) }
+        return nil
     }
 
     /// The membership in a room, if the session has one.
     final subscript(name: RoomName) -> Membership? { row(of: name).map { memberships[$0] } }
 
-    final func add(_ membership: Membership) {
+    final func add(_ membership: consuming Membership) {
         assert(row(of: membership.name) == nil, "a session has one membership per room")
         memberships.append(membership)
         guard memberships.count > ClientSession.fewMemberships else { return }
@@ -218,13 +262,10 @@ extension ClientSession {
     }
 
     final func membership(_ name: RoomName, for number: UInt64, isServerSide: Bool) -> Membership {
-        Membership(
-            name: name,
-            pending: number,
-            namespace: edge.namespaces.row(of: name),
-            isServerSide: isServerSide,
-            details: identity.details[name]
-        )
+        let namespace = edge.namespaces.row(of: name)
+        var membership = Membership(name: name, pending: number, namespace: namespace, isServerSide: isServerSide)
+        if let details = identity.details[name] { membership.details = details }
+        return membership
     }
 
     /// The broker has answered the subscribe to a room. Returns false if it is no longer wanted.

@@ -17,8 +17,12 @@ extension ClientSession {
 
     /// Reports the disconnect and cleans up after the client.
     final func reportDeparture(code: UInt16, reason: String) {
-        for row in 0..<memberships.count { stopFollowing(memberships[row]) }
-        guard isReported || memberships.contains(where: { $0.stay.contains(.keyed) }) else { return }
+        var hasRows = false
+        for row in 0..<memberships.count {
+            if memberships[row].followsMembers { stopFollowing(memberships[row]) }
+            if memberships[row].stay.contains(.keyed) { hasRows = true }
+        }
+        guard isReported || hasRows else { return }
         edge.broker.perform(.departures) { [self, memberships] _ in
             for membership in memberships { endStay(membership, "disconnected") }
             if isReported {

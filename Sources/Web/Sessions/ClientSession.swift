@@ -94,9 +94,9 @@ class ClientSession: SessionDefaults {
     }
 
     /// Discards the client's data for this room, which is only sent once.
-    final func dataWasSent(of room: RoomName) {
+    final func dataWasSent(of room: RoomName, inMembership: Bool = true) {
         identity.forgetData(of: room)
-        if let row = row(of: room), memberships[row].hasData { memberships[row].details.data = [] }
+        if inMembership, let row = row(of: room), memberships[row].hasData { memberships[row].details.data = [] }
     }
 
     // MARK: Inbound
@@ -148,27 +148,27 @@ class ClientSession: SessionDefaults {
     /// had refused it.
     final func join(_ membership: Membership, _ options: SubscribeOptions) {
         guard !hasEnded else { return }
+        let (name, number) = (membership.name, membership.pending ?? 0)
         let pass: RoomPass
         do throws(RoomRefusal) {
             defer { add(membership) }
             pass = try gate.admit(
                 .subscribe(connection),
-                in: membership.name,
+                in: name,
                 grant: membership.grant,
                 adding: membership.isServerSide ? .given : .chosen
             )
         } catch {
             // Any other refusal means that the client's credentials have changed since it was screened.
             guard let limit = error.limit else { return close(error.disconnect ?? .insufficientState) }
-            dialect?.joined(membership.pending ?? 0, membership.name, .failure(limit))
+            dialect?.joined(number, name, .failure(limit))
             return
         }
-        edge.rooms.subscribe(
-            RequestToken(session: id, command: membership.pending ?? 0),
-            pass,
-            options: membership.map == .keys
-                ? options : options.applying(edge.namespaces[membership.namespace].recovery, membership.details)
-        )
+        var options = options
+        if membership.map != .keys {
+            options.apply(edge.namespaces[membership.namespace].recovery, recoversCache: membership.recoversCache)
+        }
+        edge.rooms.subscribe(RequestToken(session: id, command: number), pass, options: options)
         edge.noteBrokerCall()
     }
 

@@ -363,15 +363,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         guard !connecting.rooms.isEmpty else { return finishConnect() }
         hold()
         for (row, room) in connecting.rooms.enumerated() {
-            var options = room.known.map { SubscribeOptions($0) } ?? SubscribeOptions()
-            options.timeout = .endless
-            subscribes.join(
-                room.name,
-                room.known,
-                options,
-                for: CentrifugoSession.connectTag | UInt64(row),
-                isServerSide: true
-            )
+            subscribes.join(room.name, known: room.known, for: CentrifugoSession.connectTag | UInt64(row))
         }
         edge.timers.arm(connection, at: connecting.deadline)
     }
@@ -432,6 +424,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         result.pingInterval = UInt32(clamping: max(1, (edge.configuration.pingInterval.milliseconds + 999) / 1000))
         if connecting.canRefresh { result.timeToLive = expiry.timeToLive() }
         result.expires = result.timeToLive > 0
+        result.subscriptions.reserveCapacity(connecting.rooms.count)
         for room in connecting.rooms {
             result.subscriptions.append(.init(channel: room.name.bytes, result: room.result ?? promise(room)))
         }
@@ -573,7 +566,6 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
                 options.timeout = .endless
                 var renewed = membership
                 renewed.pending = CentrifugoSession.connectTag
-                renewed.room = -1
                 renewed.isPromised = false
                 return join(renewed, options)
             }

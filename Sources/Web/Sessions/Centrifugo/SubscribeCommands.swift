@@ -9,9 +9,28 @@ struct SubscribeCommands: CommandHandler {
     let session: CentrifugoSession
 
     func start(_ id: UInt32, _ request: SubscribeRequest) {
+        guard request.unsupported.isEmpty else {
+            return reply(id, PublishRequest.refusal(of: request.unsupported.map(\.description)))
+        }
+        guard !request.data.isEmpty else { return screen(id, request) }
+        // Options may come in the data, which SDKs pass on.
         var request = request
+        do throws(BodyRefusal) {
+            if let wanted = try AcknowledgementRequest(inData: request.data, limits: edge.protocolLimits) {
+                request.acknowledgement = wanted
+                session.tagsAttempts = true
+            }
+        } catch {
+            return reply(id, ClientError(code: error.error.code, message: "vencejo.ack: " + error.message))
+        }
+        request.readFoldingFromData()
+        screen(id, request)
+    }
+
+    /// Checks the request's options, and whether the client may read the room.
+    private func screen(_ id: UInt32, _ request: SubscribeRequest) {
         let room = RoomName(request.channel)
-        if let error = prepare(&request) { return reply(id, error) }
+        if let error = refusal(ofOptionsIn: request) { return reply(id, error) }
         guard edge.throttle.admitsSubscribe(to: room) else {
             return reply(id, edge.policy.shed(.read, room, of: identity))
         }
@@ -29,8 +48,14 @@ struct SubscribeCommands: CommandHandler {
             do { try session.gate.screenSubscription(to: room) } catch { return reply(id, error.error) }
             return subscribe(id, request, grant: nil)
         }
+        askHook(id, request)
+    }
+
+    /// Not inlined, or every subscribe would copy its request for the closure.
+    @inline(never)
+    private func askHook(_ id: UInt32, _ request: SubscribeRequest) {
         guard !session.gate.isOverdue else { return reply(id, .overdueSubscribe) }
-        session.gate.subscribe(to: room, data: request.data) { [request] decision in
+        session.gate.subscribe(to: RoomName(request.channel), data: request.data) { decision in
             switch decision {
             case .success(let grant): subscribe(id, request, grant: grant)
             case .failure(let refusal): reply(id, refusal.error)
@@ -38,21 +63,8 @@ struct SubscribeCommands: CommandHandler {
         }
     }
 
-    /// Adds the options in the request's data, and returns why its options are refused.
-    private func prepare(_ request: inout SubscribeRequest) -> ClientError? {
-        guard request.unsupported.isEmpty else {
-            return PublishRequest.refusal(of: request.unsupported.map(\.description))
-        }
-        do throws(BodyRefusal) {
-            if let wanted = try AcknowledgementRequest(inData: request.data, limits: edge.protocolLimits) {
-                request.acknowledgement = wanted
-                session.tagsAttempts = true
-            }
-        } catch {
-            return ClientError(code: error.error.code, message: "vencejo.ack: " + error.message)
-        }
+    private func refusal(ofOptionsIn request: SubscribeRequest) -> ClientError? {
         if let error = filterRefusal(of: request) { return error }
-        request.readFoldingFromData()
         if request.isFolded, request.acknowledgement != nil || request.map.kind != .none {
             return ClientError(code: 108, message: "a folded subscription can be neither a consumer nor a map")
         }
@@ -83,32 +95,46 @@ struct SubscribeCommands: CommandHandler {
             do { stay = try session.takeOver(row) } catch { return reply(id, error.error) }
             options.takesOver = true
         }
-        let tags = try? request.filter?.get()
-        let filter = tags.map { SubscriptionFilter(tags: $0, coversChanges: request.filtersChanges) }
-        if filter != nil || session.hasUsedFilters { session.filters.prepare(filter, in: name, &options) }
-        join(name, request, options, for: UInt64(id), isServerSide: false, grant: grant, stay: stay)
-    }
-
-    func join(
-        _ name: RoomName,
-        _ request: SubscribeRequest?,
-        _ options: SubscribeOptions,
-        for number: UInt64,
-        isServerSide: Bool,
-        grant: RoomGrant? = nil,
-        stay: ClientSession.Membership.Stay = .none
-    ) {
-        var options = options
-        var membership = session.membership(name, for: number, isServerSide: isServerSide)
+        if case .success(let tags)? = request.filter {
+            let filter = SubscriptionFilter(tags: tags, coversChanges: request.filtersChanges)
+            session.filters.prepare(filter, in: name, &options)
+        } else if session.hasUsedFilters {
+            session.filters.prepare(nil, in: name, &options)
+        }
+        var membership = session.membership(name, for: UInt64(id), isServerSide: false)
         membership.stay = stay
         session.admit(&membership, by: grant)
-        membership.recovers = request?.recover == true
-        if !isServerSide { membership.map = request?.map.kind ?? .none }
-        membership.rejectsUnrecovered = request?.rejectsUnrecovered == true || membership.map == .keys
-        membership.wantsJoinLeave = request?.wantsJoinLeave == true
+        membership.map = request.map.kind
+        apply(request, to: &membership, &options)
+        session.join(membership, options)
+    }
+
+    /// Subscribes the client to a room that the server has chosen.
+    ///
+    /// - Parameter known: what the client has said about the room in its connect command.
+    func join(_ name: RoomName, known: SubscribeRequest? = nil, for number: UInt64) {
+        var membership = session.membership(name, for: number, isServerSide: true)
+        var options = SubscribeOptions()
+        if let known {
+            options = SubscribeOptions(known)
+            apply(known, to: &membership, &options)
+        }
+        options.timeout = .endless
+        session.join(membership, options)
+    }
+
+    private func apply(
+        _ request: SubscribeRequest,
+        to membership: inout ClientSession.Membership,
+        _ options: inout SubscribeOptions
+    ) {
+        let isServerSide = membership.isServerSide
+        membership.recovers = request.recover
+        membership.rejectsUnrecovered = request.rejectsUnrecovered || membership.map == .keys
+        membership.wantsJoinLeave = request.wantsJoinLeave
         if options.isFolded { membership.isFolded = true }
-        if let wanted = request?.acknowledgement,
-            !isServerSide || session.consumers.refusal(of: wanted, in: name) == nil
+        if let wanted = request.acknowledgement,
+            !isServerSide || session.consumers.refusal(of: wanted, in: membership.name) == nil
         {
             let most = edge.configuration.ackWindow
             let window = wanted.window == 0 ? most : min(wanted.window, most)
@@ -122,12 +148,11 @@ struct SubscribeCommands: CommandHandler {
             membership.sharesCursor = wanted.isShared
         }
         // The deltas of a map would be by key, a consumer gets messages again, and folded ones are not in the log.
-        if request?.wantsDeltas == true, !isServerSide, membership.map == .none, membership.ackWindow == nil,
+        if request.wantsDeltas, !isServerSide, membership.map == .none, membership.ackWindow == nil,
             !options.isFolded
         {
             membership.wantsDeltas = edge.namespaces[membership.namespace].hasDeltas
         }
-        session.join(membership, options)
     }
 
     func joined(_ id: UInt32, _ name: RoomName, _ result: Result<Hubs.SubscribeResult, RequestError>) {
@@ -167,9 +192,9 @@ struct SubscribeCommands: CommandHandler {
             session.sendRequested(expecting: bytes) {
                 ReplyEncoder.appendSubscribe(id: id, answer, as: format, to: &$0)
             }
-            session.dataWasSent(of: name)
+            session.dataWasSent(of: name, inMembership: membership.hasData)
             session.appear(in: name)
-            session.deliver(rest, room: success.room)
+            if !rest.isEmpty { session.deliver(rest, room: success.room) }
         case .failure(let error):
             session.failed(toJoin: name)
             reply(id, error.clientError)
@@ -196,7 +221,7 @@ struct SubscribeCommands: CommandHandler {
             )
         }
         if membership.hasData { result.data = session.encoded(membership.details.data) }
-        result.timeToLive = session.expiry.timeToLive(of: membership)
+        if membership.tokenEnd != nil { result.timeToLive = session.expiry.timeToLive(of: membership) }
         result.expires = result.timeToLive > 0
         result.wasRecovering = success.wasRecovering || membership.recovers
         if success.isStored {

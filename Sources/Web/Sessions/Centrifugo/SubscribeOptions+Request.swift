@@ -21,11 +21,8 @@ extension SubscribeOptions {
     }
 
     /// Consumers get every message, whatever the mode.
-    func applying(_ mode: RecoveryMode, _ details: RoomDetails) -> SubscribeOptions {
-        let recovers = mode == .automaticCache || details.recoversCache || recover != nil || fromBeginning
-        guard mode != .stream, ackWindow == nil, recovers else { return self }
-        var options = self
-        options.latestOnly = true
-        return options
+    mutating func apply(_ mode: RecoveryMode, recoversCache: Bool) {
+        let recovers = mode == .automaticCache || recoversCache || recover != nil || fromBeginning
+        if mode != .stream, ackWindow == nil, recovers { latestOnly = true }
     }
 }

@@ -54,8 +54,7 @@ struct TokenCommands: CommandHandler {
         }
         for room in identity.rooms where !former.contains(room) && given.contains(room) && session.row(of: room) == nil
         {
-            let options = SubscribeOptions(timeout: .endless)
-            session.subscribes.join(room, nil, options, for: CentrifugoSession.givenNumber, isServerSide: true)
+            session.subscribes.join(room, for: CentrifugoSession.givenNumber)
         }
     }
 

@@ -117,7 +117,6 @@ class EventSession: ClientSession, SessionProtocol {
         }
         var renewed = membership
         renewed.pending = UInt64(index)
-        renewed.room = -1
         renewed.stay = .none
         renewed.recovers = false
         join(renewed, options(at: index))

@@ -244,7 +244,6 @@ final class PlainSession: ClientSession, SessionProtocol {
         }
         var renewed = membership
         renewed.pending = Number.given
-        renewed.room = -1
         join(renewed, SubscribeOptions(timeout: .endless))
     }
 

@@ -492,7 +492,6 @@ final class PusherSession: ClientSession, SessionProtocol {
         }
         var renewed = membership
         renewed.pending = edge.nextRequestNumber()
-        renewed.room = -1
         renewed.stay = .none
         join(renewed, SubscribeOptions(timeout: .endless))
     }
