@@ -79,9 +79,9 @@ package enum Handshake {
             throw .unsupportedVersion
         }
         guard let key = fields.only("sec-websocket-key"), isKey(key) else { throw .invalidKey }
-        guard fields.count(of: "origin") <= 1 else { throw .invalidOrigin }
-        let origin = fields.text("origin")
-        guard fields.first("origin") == nil || origin != nil else { throw .invalidOrigin }
+        let origins = fields.count(of: "origin")
+        let origin = origins == 1 ? fields.text("origin") : nil
+        guard origins == 0 || origin != nil else { throw .invalidOrigin }
         return UpgradeRequest(
             key: Array(key),
             subprotocols: try subprotocols(fields),

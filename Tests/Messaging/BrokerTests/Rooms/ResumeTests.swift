@@ -35,6 +35,26 @@ import Testing
         #expect(second.gaps.isEmpty)
     }
 
+    @Test("after some rooms of a partition are left, the others are registered again with its next owner")
+    func remainingRooms() throws {
+        let cluster = try MiniCluster()
+        cluster.run(milliseconds: 500)
+        let rooms = (0..<6).map { "{log}\($0)" }
+        let owner = try #require(cluster.owner(of: rooms[0]))
+        let client = MiniClient(cluster, on: owner == 1 ? 2 : 1)
+        for room in rooms { client.subscribe(room) }
+        cluster.run(milliseconds: 20)
+        for row in [0, 5, 2] { client.unsubscribe(rooms[row]) }
+        client.subscribe(rooms[0])
+        cluster.run(milliseconds: 20)
+        cluster.kill(owner)
+        cluster.run(milliseconds: 3000)
+        for room in rooms { client.publish(room, "after") }
+        cluster.run(milliseconds: 100)
+        MiniClient.deliver(cluster, [client])
+        #expect(rooms.map { client.received[$0]?.count ?? 0 } == [1, 1, 0, 1, 1, 0])
+    }
+
     @Test("a position that retention has passed is answered by a gap, and the rest in order")
     func retentionGap() throws {
         let cluster = try MiniCluster()
