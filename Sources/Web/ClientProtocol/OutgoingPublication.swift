@@ -1,4 +1,5 @@
 import JSON
+import Primitives
 
 /// A publication as clients get it.
 package struct OutgoingPublication: Equatable, Sendable {
@@ -8,20 +9,17 @@ package struct OutgoingPublication: Equatable, Sendable {
     package var offset: UInt64
     /// Milliseconds since 1970. Omitted if 0.
     package var time: UInt64
-    /// The message id, which is our extension of the protocol. Omitted if empty.
-    package var id: ArraySlice<UInt8>
-    /// A JSON object of strings. Omitted if empty.
-    package var tags: ArraySlice<UInt8>
-    /// The publisher, if clients may know it.
-    package var info: ClientInfo?
+    /// Our extension.
+    package var id: MessageID?
+    private(set) var header: PublicationHeader
     /// Our extension: the number of the delivery attempt, set only on redeliveries. Omitted if 0.
     package var attempt: UInt64 = 0
     /// The row of a keyed room that it sets or removes.
     package var key: [UInt8]?
-    package var isRemoval: Bool
+    package var isRemoval = false
     /// `data` is a `FossilDelta` from the subscription's previous publication.
     package var isDelta = false
-    package var change: OutgoingChange?
+    @Sparse package var change: OutgoingChange?
     /// An append may continue its bytes, which a reader of JSON cannot tell from `data`.
     package var repeatsBytes = false
     /// Its reader needs no copy of the bytes in the tag `vencejo.b64data`.
@@ -31,31 +29,49 @@ package struct OutgoingPublication: Equatable, Sendable {
     /// It is for an SDK, which only shows some fields to the application.
     private(set) var isTagged = false
 
+    @inline(__always) package init(
+        data: ArraySlice<UInt8>,
+        form: PayloadForm,
+        offset: UInt64,
+        time: UInt64,
+        id: MessageID?,
+        header: PublicationHeader
+    ) {
+        (self.data, self.form, self.offset, self.time, self.id, self.header) = (data, form, offset, time, id, header)
+    }
+
     package init(
         data: ArraySlice<UInt8>,
         form: PayloadForm = .json,
         offset: UInt64 = 0,
         time: UInt64 = 0,
-        id: ArraySlice<UInt8> = [],
+        id: MessageID? = nil,
         tags: ArraySlice<UInt8> = [],
         info: ClientInfo? = nil,
         key: [UInt8]? = nil,
         isRemoval: Bool = false
     ) {
-        self.data = data
-        self.form = form
-        self.offset = offset
-        self.time = time
-        self.id = id
-        self.tags = tags
-        self.info = info
-        self.key = key
-        self.isRemoval = isRemoval
+        let header = PublicationHeader(tags: tags, info: info)
+        self.init(data: data, form: form, offset: offset, time: time, id: id, header: header)
+        (self.key, self.isRemoval) = (key, isRemoval)
     }
 
-    /// The publication with its key, removal, attempt and change repeated as tags, which SDKs pass to the application.
-    package var tagged: OutgoingPublication {
-        guard key != nil || attempt > 0 || change != nil || repeatsBytes else { return self }
+    /// A JSON object of strings. Omitted if empty.
+    @inline(__always) package var tags: ArraySlice<UInt8> { header.tags }
+    /// The publisher, if clients may know it.
+    @inline(__always) package var info: ClientInfo? { header.info }
+    @inline(__always) var isChange: Bool { $change != nil }
+
+    /// Repeats the key, removal, attempt and change as tags, which SDKs pass to the application.
+    ///
+    /// - Parameter withAttempt: false for consumers that read the `attempt` field. They get a redelivery with the same
+    ///   tags as the first delivery.
+    @inline(__always) package mutating func addTags(withAttempt: Bool = true) {
+        let attempt = withAttempt ? attempt : 0
+        if key != nil || attempt > 0 || isChange || repeatsBytes { addTags(attempt: attempt) }
+    }
+
+    @inline(never) private mutating func addTags(attempt: UInt64) {
         let own: KeyValuePairs<String, [UInt8]?> = [
             "vencejo.key": key,
             "vencejo.removed": isRemoval ? Array("true".utf8) : nil,
@@ -74,10 +90,8 @@ package struct OutgoingPublication: Equatable, Sendable {
             JSONWriter.append(text: value[...], to: &out)
         }
         object.end(&out)
-        var tagged = self
-        tagged.tags = out[...]
-        tagged.isTagged = true
-        return tagged
+        header = PublicationHeader(tags: out[...], info: info)
+        isTagged = true
     }
 
     /// The publication as a webhook's receiver gets it.

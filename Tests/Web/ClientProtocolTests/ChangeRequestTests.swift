@@ -57,9 +57,10 @@ import Testing
         var publication = OutgoingPublication(data: slice("1"), offset: 9, tags: slice(#"{"a":"b"}"#))
         publication.change = OutgoingChange(kind: "folded", message: 5, version: 9)
         let tags = #"{"a":"b","vencejo.change":"folded","vencejo.message":"5","vencejo.version":"9"}"#
-        #expect(string(publication.tagged.tags) == tags)
+        publication.addTags()
+        #expect(string(publication.tags) == tags)
         var out: [UInt8] = []
-        PushEncoder.appendPublication(channel: slice("a"), publication.tagged, as: .protobuf, to: &out)
+        PushEncoder.appendPublication(channel: slice("a"), publication, as: .protobuf, to: &out)
         let start: [UInt8] = [0xDA, 0x3E, 12, 0x0A, 6]
         let end: [UInt8] = [0x10, 5, 0x18, 9]
         let field: [UInt8] = start + ascii("folded") + end

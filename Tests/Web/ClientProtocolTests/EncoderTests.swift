@@ -12,7 +12,7 @@ struct EncoderTests {
             data: slice(#"{"a":1}"#),
             offset: 12,
             time: 1_700_000_000_123,
-            id: slice("ff-12"),
+            id: .stored(epoch: 0xFF, offset: 12),
             tags: slice(#"{"k":"v"}"#),
             info: ClientInfo(user: slice("u"), client: slice("c"))
         )
@@ -209,8 +209,9 @@ struct EncoderTests {
     @Test("a publisher's tags cannot fake a change to another row")
     func rowTags() {
         let tags = slice(#"{"vencejo.key":"b","vencejo.removed":"true","c":"d"}"#)
-        let row = OutgoingPublication(data: [49], tags: tags, key: [97])
-        #expect(string(row.tagged.tags) == #"{"c":"d","vencejo.key":"a"}"#)
+        var row = OutgoingPublication(data: [49], tags: tags, key: [97])
+        row.addTags()
+        #expect(string(row.tags) == #"{"c":"d","vencejo.key":"a"}"#)
     }
 
     @Test("the client reads the server's notices")

@@ -164,14 +164,15 @@ struct ProtobufTests {
                 form: .text,
                 offset: 300,
                 time: 5,
-                id: slice("i"),
+                id: .unstored(node: 0xA1, shard: 2, start: 0xF00, number: 17),
                 tags: slice(#"{"k":"\u0041"}"#)
             )
         ]
         var out: [UInt8] = []
         ReplyEncoder.appendSubscribe(id: 2, result, as: .protobuf, to: &out)
         let publication =
-            text(4, body) + number(6, 300) + number(9, 5) + text(1001, "i") + message(7, text(1, "k") + text(2, "A"))
+            text(4, body) + number(6, 300) + number(9, 5) + text(1001, "a1.2.f00-17")
+            + message(7, text(1, "k") + text(2, "A"))
         let fields = number(3, 1) + text(6, "abc") + number(9, 300) + message(7, publication)
         #expect(out == framed(number(1, 2) + message(6, fields)))
 

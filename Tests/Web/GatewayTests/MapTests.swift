@@ -194,7 +194,7 @@ struct MapTests {
         let (first, second) = (pages.result(page, of: .keys, as: format), pages.result(page, of: .keys, as: format))
         let isShared = first.withUnsafeBytes { one in second.withUnsafeBytes { one.baseAddress == $0.baseAddress } }
         var result = ClientProtocol.SubscribeResult()
-        let rows = page.publications.map { EncodedPublication.outgoing($0, isStored: true, id: []) }
+        let rows = page.publications.map { OutgoingPublication($0, isStored: true) }
         result.epoch = 7
         result.offset = 9
         result.map = MapResult(.keys, .state, state: rows)

@@ -159,26 +159,30 @@ extension OutgoingPublication {
         if isRemoval { fields.boolean("removed", 12, true, &out) }
         if offset > 0 { fields.number("offset", 6, offset, &out) }
         if time > 0 { fields.number("time", 9, time, &out) }
-        if !id.isEmpty { fields.text("id", 1001, id, &out) }
+        if let id { fields.text("id", 1001, id.text[...], &out) }
         if attempt > 0 { fields.number("attempt", 1002, attempt, &out) }
         if omittedBytes > 0 { fields.number("omitted_bytes", 0, UInt64(omittedBytes), &out) }
-        if let change { fields.message("change", 1003, &out, change.write) }
-        var tags = self.tags
+        if isChange, let change { fields.message("change", 1003, &out, change.write) }
         // SDKs hide `b64data`, so a piece that ends inside a character would be missing from its text.
-        let needsByteTag = form == .binary ? isTagged && (change != nil || repeatsBytes) : repeatsBytes
+        let needsByteTag = form == .binary ? isTagged && (isChange || repeatsBytes) : repeatsBytes
         if needsByteTag, !omitsByteTag, fields.format == .json {
-            let hasMembers = tags.contains(UInt8(ascii: "\""))
-            let start: [UInt8] = hasMembers ? Array(tags.dropLast()) + [UInt8(ascii: ",")] : [UInt8(ascii: "{")]
-            let member = Array(#""vencejo.b64data":""#.utf8) + Base64.standard.encode(Array(data))
-            tags = (start + member + Array(#""}"#.utf8))[...]
+            fields.strings("tags", 7, tagsWithBytes[...], &out)
+        } else if header.hasTags {
+            fields.strings("tags", 7, tags, &out)
         }
-        if !tags.isEmpty { fields.strings("tags", 7, tags, &out) }
-        if let info { fields.message("info", 5, &out, info.write) }
+        if let info { fields.message("info", 5, &out) { info.write(&$0, &$1) } }
+    }
+
+    private var tagsWithBytes: [UInt8] {
+        let hasMembers = tags.contains(UInt8(ascii: "\""))
+        let start: [UInt8] = hasMembers ? Array(tags.dropLast()) + [UInt8(ascii: ",")] : [UInt8(ascii: "{")]
+        let member = Array(#""vencejo.b64data":""#.utf8) + Base64.standard.encode(Array(data))
+        return start + member + Array(#""}"#.utf8)
     }
 }
 
 extension ClientInfo {
-    func write(_ fields: inout MessageWriter, _ out: inout [UInt8]) {
+    @inline(__always) func write(_ fields: inout MessageWriter, _ out: inout [UInt8]) {
         fields.text("user", 1, user, &out)
         fields.text("client", 2, client, &out)
         if !connectionInfo.isEmpty { fields.info("conn_info", 3, connectionInfo, &out) }

@@ -39,15 +39,10 @@ extension CentrifugoEncoding {
     }
 
     /// Adds the tags through which an SDK shows our fields to the application.
-    ///
-    /// - Parameter withAttempt: false for consumers that read the `attempt` field. They get a redelivery with the same
-    ///   tags as the first delivery.
-    func tagged(_ publication: OutgoingPublication, withAttempt: Bool = false) -> OutgoingPublication {
-        var result = publication
-        result.omitsByteTag = omitsByteTag
-        if !withAttempt { result.attempt = 0 }
-        result = result.tagged
-        result.attempt = publication.attempt
-        return result
+    @inline(__always)
+    func tagged(_ publication: consuming OutgoingPublication, withAttempt: Bool = false) -> OutgoingPublication {
+        publication.omitsByteTag = omitsByteTag
+        publication.addTags(withAttempt: withAttempt)
+        return publication
     }
 }

@@ -160,7 +160,7 @@ final class ConsumerCommands: CommandHandler {
         guard !known.isExhausted else { return writeDeadLetter(publication, page.epoch, membership, known) }
         storeFailures(of: known, in: room)
         change(redeliveryIn: room) { $0.repeated(at: edge.now) }
-        var again = edge.dispatcher.outgoing(publication, epoch: page.epoch)
+        var again = OutgoingPublication(publication, epoch: page.epoch)
         again.attempt = UInt64(known.attempts + 1)
         again = encoding.tagged(again, withAttempt: session.tagsAttempts)
         edge.metrics.redeliveries += 1
@@ -184,7 +184,7 @@ final class ConsumerCommands: CommandHandler {
             attempts: UInt64(known.attempts),
             reason: known.nackReason?[...],
             hasDisconnected: known.hasDisconnected,
-            publication: known.quote.applied(to: edge.dispatcher.outgoing(publication, epoch: epoch))
+            publication: known.quote.applied(to: OutgoingPublication(publication, epoch: epoch))
         )
         let owner = membership.sharesCursor ? [] : user
         // The idempotency key is the same on every node, so a retry after a timeout or a reconnect does not write a

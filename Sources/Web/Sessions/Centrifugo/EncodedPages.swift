@@ -18,7 +18,7 @@ struct EncodedPages {
             var result = SubscribeResult()
             result.epoch = page.position.epoch
             result.offset = page.position.offset
-            let rows = page.publications.map { EncodedPublication.outgoing($0, isStored: kind == .keys, id: []) }
+            let rows = page.publications.map { OutgoingPublication($0, isStored: kind == .keys) }
             result.map = MapResult(kind, .state, state: rows, next: page.next)
             return ReplyEncoder.encode(result, as: format)
         }

@@ -135,7 +135,7 @@ final class MapSubscriptions: CommandHandler {
             )
         else { return reply(id, .unrecoverablePosition) }
         var result = ClientProtocol.SubscribeResult()
-        result.publications = changes.map { EncodedPublication.outgoing($0, isStored: false, id: []) }
+        result.publications = changes.map { OutgoingPublication($0, isStored: false) }
         if let last = changes.last, last.offset < map.position.offset {
             result.epoch = epoch
             result.offset = last.offset

@@ -111,7 +111,7 @@ final class RoomQueries: CommandHandler {
             let isEditable = edge.namespaces[edge.namespaces.row(of: RoomName(request.channel))].settings.isEditable
             let encoding = encoding
             let publications = fitting.map { publication in
-                var outgoing = edge.dispatcher.outgoing(publication, epoch: page.epoch)
+                var outgoing = OutgoingPublication(publication, epoch: page.epoch)
                 if isEditable { outgoing.keepBytesExact(of: publication) }
                 return encoding.tagged(outgoing)
             }

@@ -39,32 +39,20 @@ struct EdgeRooms {
 
 /// Generates the ids of messages. Every message needs one, including those of unstored rooms, which have no offsets.
 struct MessageIDs {
-    private let prefix: [UInt8]
-    private var next: UInt64 = 1
+    private let node: UInt64
+    private let shard: UInt32
+    private let start: Timestamp
+    private var count: UInt64 = 0
 
     init(node: NodeID, shard: Int, start: Timestamp) {
-        var text: [UInt8] = []
-        EpochText.append(node.rawValue, to: &text)
-        text.append(UInt8(ascii: "."))
-        EpochText.append(UInt64(shard), to: &text)
-        text.append(UInt8(ascii: "."))
-        EpochText.append(start, to: &text)
-        text.append(UInt8(ascii: "-"))
-        prefix = text
+        (self.node, self.shard, self.start) = (node.rawValue, UInt32(shard), start)
     }
 
-    /// Appends the id of a message: the position at which it was stored, or else the next number of this shard.
-    mutating func append(epoch: UInt64, offset: UInt64, isStored: Bool, to out: inout [UInt8]) {
-        out.reserveCapacity(out.count + 40)
-        if isStored {
-            EpochText.append(epoch, to: &out)
-            out.append(UInt8(ascii: "-"))
-            JSONWriter.append(number: offset, to: &out)
-        } else {
-            out.append(contentsOf: prefix)
-            JSONWriter.append(number: next, to: &out)
-            next += 1
-        }
+    /// The id of a message: the position at which it was stored, or else the next number of this shard.
+    mutating func next(epoch: UInt64, offset: UInt64, isStored: Bool) -> MessageID {
+        guard !isStored else { return .stored(epoch: epoch, offset: offset) }
+        count += 1
+        return .unstored(node: node, shard: shard, start: start, number: count)
     }
 }
 
@@ -73,7 +61,7 @@ struct EncodedPublication {
     let room: HubRoomID
     let record: RoomRecord
     let publication: Publication
-    let id: [UInt8]
+    let id: MessageID
     /// Non-zero for a redelivery. Set it before encoding a frame.
     var attempt: UInt64 = 0
     var tagsAttempt = false
@@ -98,51 +86,19 @@ struct EncodedPublication {
         self.publication = publication
         self.room = room
         self.record = record
-        var id: [UInt8] = []
         let isStored = record.isStored && publication.offset > 0 || publication.formerEpoch != 0
-        ids.append(
+        id = ids.next(
             epoch: publication.originalEpoch(in: record.epoch),
             offset: publication.offset,
-            isStored: isStored,
-            to: &id
+            isStored: isStored
         )
-        self.id = id
     }
 
     /// Changes to a keyed room or to a message are never skipped, because the client's copy would stay wrong.
     private static func isSkippable(_ publication: Publication, above limit: Int) -> Bool {
-        let body = decode(publication)
+        let body = MessageLayout(of: publication.body)
         return body.payload.count > limit && body.key == nil && body.change == nil
     }
-
-    /// Converts a publication to the form in pushes and replies of the Centrifugo protocol.
-    static func outgoing(_ publication: Publication, isStored: Bool, id: [UInt8]) -> OutgoingPublication {
-        let offset = isStored ? publication.offset : 0
-        if let data = MessageBody.plainJSON(in: publication.body) {
-            return OutgoingPublication(data: data, offset: offset, time: publication.timestamp, id: id[...])
-        }
-        let body = EncodedPublication.decode(publication)
-        var result = OutgoingPublication(
-            data: body.payload,
-            form: body.isJSON ? .json : PayloadForm.classifyOpaque(body.payload, tags: body.tags),
-            offset: offset,
-            time: publication.timestamp,
-            id: id[...],
-            tags: Base64JSON.published(tags: body.tags),
-            info: body.sender.flatMap {
-                $0.user.isEmpty
-                    ? nil
-                    : ClientInfo(user: $0.user, client: $0.client, connectionInfo: $0.info, channelInfo: $0.roomInfo)
-            },
-            key: body.key,
-            isRemoval: body.isRemoval
-        )
-        result.change = body.change.map { OutgoingChange($0, at: publication.offset) }
-        return result
-    }
-
-    /// The same for a row of a table, which needs no id.
-    static func row(_ publication: Publication) -> OutgoingPublication { outgoing(publication, isStored: true, id: []) }
 
     /// A body that cannot be decoded is delivered as opaque bytes rather than lost.
     static func decode(_ publication: Publication) -> MessageBody {
@@ -201,8 +157,8 @@ struct EncodedPublication {
     /// most of them already are (images, sound), and a failed attempt costs as much as a successful one.
     private func deflated(_ frame: OutboundFrame, by deflater: TimedDeflater) -> OutboundFrame {
         guard record.isDeflated, !isSkipped, !frame.bytes.isEmpty else { return frame }
-        let body = EncodedPublication.decode(publication)
-        guard body.isJSON || PayloadForm.classifyOpaque(body.payload) == .text,
+        let body = MessageLayout(of: publication.body)
+        guard body.isJSON || PayloadForm.classifyOpaque(publication.body[body.payload]) == .text,
             let bytes = deflater.deflate(frame.bytes)
         else { return frame }
         var deflated = frame

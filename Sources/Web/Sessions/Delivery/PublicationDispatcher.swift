@@ -330,23 +330,10 @@ final class PublicationDispatcher {
         }
         tracer?.recovered(publication, in: record, by: session)
         if record.countsDeliveries { count(in: room) { $0.delivered += 1 } }
-        var id: [UInt8] = []
         let origin = publication.originalEpoch(in: record.epoch)
-        messageIDs.append(epoch: origin, offset: publication.offset, isStored: record.isStored, to: &id)
-        var outgoing = EncodedPublication.outgoing(publication, isStored: record.isStored, id: id)
+        let id = messageIDs.next(epoch: origin, offset: publication.offset, isStored: record.isStored)
+        var outgoing = OutgoingPublication(publication, isStored: record.isStored, id: id)
         if record.isEditable { outgoing.keepBytesExact(of: publication) }
         return outgoing
-    }
-
-    /// Returns a publication for a history. Histories include expired messages.
-    func outgoing(_ publication: Publication, epoch: UInt64) -> OutgoingPublication {
-        var id: [UInt8] = []
-        messageIDs.append(
-            epoch: publication.originalEpoch(in: epoch),
-            offset: publication.offset,
-            isStored: true,
-            to: &id
-        )
-        return EncodedPublication.outgoing(publication, isStored: true, id: id)
     }
 }

@@ -27,7 +27,7 @@ struct RoomPublication {
     let publication: Publication
     let isStored: Bool
     let isEditable: Bool
-    let id: [UInt8]
+    let id: MessageID
     /// Non-zero for a redelivery.
     let attempt: UInt64
     let tagsAttempt: Bool
@@ -35,7 +35,7 @@ struct RoomPublication {
     var body: MessageBody { EncodedPublication.decode(publication) }
 
     var outgoing: OutgoingPublication {
-        var outgoing = EncodedPublication.outgoing(publication, isStored: isStored, id: id)
+        var outgoing = OutgoingPublication(publication, isStored: isStored, id: id)
         outgoing.attempt = attempt
         if isEditable { outgoing.keepBytesExact(of: publication) }
         return outgoing

@@ -379,7 +379,7 @@ package final class RoomForwarder {
         source.queued += publications.count
         source.erased = nil
         for publication in publications {
-            var outgoing = edge.dispatcher.outgoing(publication, epoch: source.epoch)
+            var outgoing = OutgoingPublication(publication, epoch: source.epoch)
             let isHidden = publication.isBookkeeping && !settings.takesBookkeeping
             let data = !isHidden && isWanted(outgoing) ? settings.rewrite(outgoing.data, publication.offset) : nil
             guard let data, !publication.isStale(at: edge.wall) else {
@@ -397,7 +397,7 @@ package final class RoomForwarder {
         let json = message.json(in: room.bytes, missed: missed)
         return ForwardedEvent(
             room: room,
-            id: Array(message.id),
+            id: message.id?.text ?? [],
             offset: message.offset,
             timestamp: message.time,
             json: json,
@@ -415,7 +415,7 @@ package final class RoomForwarder {
                 let marker = open[row].publication.marker
                 open[row].publication = marker
                 guard let event = open[row].event else { continue }
-                let outgoing = edge.dispatcher.outgoing(marker, epoch: source.epoch)
+                let outgoing = OutgoingPublication(marker, epoch: source.epoch)
                 open[row].event = makeEvent(outgoing, in: source.name, missed: event.content?.missed ?? 0)
             }
         }

@@ -7,7 +7,7 @@ final class DeltaFrames {
     let key: DeltaKey
     private let room: ArraySlice<UInt8>
     private let isDeflated: Bool
-    private let id: [UInt8]
+    private let id: MessageID
     private var publication: Publication
     private var frames: [(form: UInt16, followsPrevious: Bool, bytes: [UInt8])] = []
 
@@ -31,10 +31,11 @@ final class DeltaFrames {
             frame = bytes(as: source, followsPrevious: followsPrevious, cache)
             if isDeflated, let deflated = deflater.deflate(frame) { frame = deflated }
         } else {
-            let whole = EncodedPublication.outgoing(publication, isStored: key.isStored, id: id)
+            var whole = OutgoingPublication(publication, isStored: key.isStored, id: id)
             cache.keep(whole, size: publication.body.count, as: key)
             let delta = followsPrevious ? cache.delta(to: key, as: form.format) : nil
-            let outgoing = whole.tagged.carrying(delta, as: form.format)
+            whole.addTags()
+            let outgoing = whole.carrying(delta, as: form.format)
             frame = form.frame(expecting: outgoing.data.count + room.count + 128) {
                 PushEncoder.appendPublication(channel: room, outgoing, as: form.format, to: &$0)
             }

@@ -114,7 +114,7 @@ package final class RoomWatches {
         let isStored = watch.subscription?.isStored == true
         let page = Page(
             isSubscribed: watch.start != nil,
-            publications: watch.publications.map { EncodedPublication.outgoing($0, isStored: isStored, id: []) },
+            publications: watch.publications.map { OutgoingPublication($0, isStored: isStored) },
             missed: watch.missed
         )
         (watch.publications, watch.bytes, watch.missed) = ([], 0, 0)

@@ -44,7 +44,7 @@ final class RosterMaps {
         guard let map = bySerial[serial] else { return }
         let changes = map.apply(events, at: context.now)
         presence.push(changes, in: map.channel, to: Array(map.followers)) { change, format, out in
-            let outgoing = EncodedPublication.outgoing(change, isStored: false, id: [])
+            let outgoing = OutgoingPublication(change, isStored: false)
             PushEncoder.appendPublication(channel: map.channel.bytes, outgoing, as: format, to: &out)
         }
         answerWaiters(of: map)

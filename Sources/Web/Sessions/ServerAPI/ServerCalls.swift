@@ -187,7 +187,7 @@ struct ServerCalls {
         case .history(.success(let page)):
             guard case .history(let request) = step else { return .failure(Failure(.internalError)) }
             let selected = request.select(from: page)
-            let publications = selected.map { edge.dispatcher.outgoing($0, epoch: page.epoch) }
+            let publications = selected.map { OutgoingPublication($0, epoch: page.epoch) }
             if let next = request.next(after: selected[...], of: page) {
                 return .success(.partialHistory(publications, epoch: page.epoch, offset: page.offset, next: next))
             }
@@ -437,7 +437,7 @@ extension TableResult {
         case (.published(.success(.removed(let count))), _): self = .count(count)
         case (.channels(.success(.table(let page))), .count): self = .count(page.count)
         case (.channels(.success(.table(let page))), _):
-            let rows = page.publications.map(EncodedPublication.row)
+            let rows = page.publications.map { OutgoingPublication($0, isStored: true) }
             self = .rows(rows, epoch: page.position.epoch, offset: page.position.offset, next: page.next)
         default: return nil
         }
@@ -447,6 +447,6 @@ extension TableResult {
 extension ListedMessage {
     fileprivate init(_ message: ScheduledMessage) {
         let publication = Publication(offset: 0, timestamp: 0, body: message.body[...])
-        self.init(id: message.id, due: message.due, EncodedPublication.outgoing(publication, isStored: false, id: []))
+        self.init(id: message.id, due: message.due, OutgoingPublication(publication, isStored: false))
     }
 }

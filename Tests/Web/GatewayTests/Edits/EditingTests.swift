@@ -138,7 +138,7 @@ import Testing
             publication: Publication(offset: 2, timestamp: 1, body: body.encoded()[...]),
             isStored: true,
             isEditable: true,
-            id: [],
+            id: .stored(epoch: 1, offset: 2),
             attempt: 0,
             tagsAttempt: false
         )
@@ -158,7 +158,7 @@ import Testing
             publication: Publication(offset: 1, timestamp: 1, body: body.encoded()[...]),
             isStored: true,
             isEditable: true,
-            id: [],
+            id: .stored(epoch: 1, offset: 1),
             attempt: 0,
             tagsAttempt: false
         )
