@@ -4,6 +4,8 @@ import Primitives
 package protocol ByteSink {
     mutating func write(_ byte: UInt8)
     mutating func writeRaw(_ content: UnsafeRawBufferPointer)
+    /// Appends what `body` writes, for an encoder of many short pieces.
+    mutating func write(_ body: (inout ByteWriter) -> Void)
 }
 
 extension ByteSink {
@@ -12,7 +14,9 @@ extension ByteSink {
     }
 }
 
-extension ByteWriter: ByteSink {}
+extension ByteWriter: ByteSink {
+    @inline(__always) package mutating func write(_ body: (inout ByteWriter) -> Void) { body(&self) }
+}
 
 extension [UInt8]: ByteSink {
     @inline(__always) package mutating func write(_ byte: UInt8) { append(byte) }

@@ -35,7 +35,7 @@ package struct Span: Sendable {
 
     /// Encodes an `ExportTraceServiceRequest`. The field numbers are those of opentelemetry-proto's `trace.proto`.
     package static func request(_ spans: some Sequence<Span>, resource: [String: String]) -> [UInt8] {
-        var out: [UInt8] = []
+        var out = ByteWriter()
         ProtobufWriter.message(1, &out) { resourceSpans in
             ProtobufWriter.message(1, &resourceSpans) { attributes(1, resource, &$0) }
             ProtobufWriter.message(2, &resourceSpans) { scopeSpans in
@@ -43,10 +43,10 @@ package struct Span: Sendable {
                 for span in spans { ProtobufWriter.message(2, &scopeSpans, span.encode) }
             }
         }
-        return out
+        return out.take()
     }
 
-    private func encode(into out: inout [UInt8]) {
+    private func encode(into out: inout ByteWriter) {
         let internalKind: UInt64 = 1
         let serverKind: UInt64 = 2
         let errorCode: UInt64 = 2
@@ -74,8 +74,8 @@ package struct Span: Sendable {
     private static func attribute(
         _ number: UInt64,
         _ key: String,
-        _ out: inout [UInt8],
-        _ value: (inout [UInt8]) -> Void
+        _ out: inout ByteWriter,
+        _ value: (inout ByteWriter) -> Void
     ) {
         ProtobufWriter.message(number, &out) { pair in
             ProtobufWriter.field(1, text: key, &pair)
@@ -83,7 +83,7 @@ package struct Span: Sendable {
         }
     }
 
-    private static func attributes(_ number: UInt64, _ texts: [String: String], _ out: inout [UInt8]) {
+    private static func attributes(_ number: UInt64, _ texts: [String: String], _ out: inout ByteWriter) {
         for (key, text) in texts { attribute(number, key, &out) { ProtobufWriter.field(1, text: text, &$0) } }
     }
 }

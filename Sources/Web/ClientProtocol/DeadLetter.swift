@@ -1,4 +1,5 @@
 import JSON
+import Primitives
 
 /// A message that a consumer has failed to process, as the dead-letter room gets it.
 package struct DeadLetter {
@@ -16,17 +17,15 @@ package struct DeadLetter {
         hasDisconnected: Bool = false,
         publication: OutgoingPublication
     ) {
-        var out: [UInt8] = []
-        var fields = MessageWriter(.json, &out)
-        fields.text("channel", 0, room, &out)
-        fields.text("cursor", 0, consumer, &out)
-        fields.text("user", 0, user, &out)
-        fields.number("attempts", 0, attempts, &out)
-        fields.text("cause", 0, reason != nil ? "nack" : hasDisconnected ? "disconnect" : "timeout", &out)
-        if let reason, !reason.isEmpty { fields.text("reason", 0, reason, &out) }
-        fields.message("pub", 0, &out, publication.write)
-        fields.end(&out)
-        json = out
+        json = MessageWriter.encode(.json) { fields, out in
+            fields.text("channel", 0, room, &out)
+            fields.text("cursor", 0, consumer, &out)
+            fields.text("user", 0, user, &out)
+            fields.number("attempts", 0, attempts, &out)
+            fields.text("cause", 0, reason != nil ? "nack" : hasDisconnected ? "disconnect" : "timeout", &out)
+            if let reason, !reason.isEmpty { fields.text("reason", 0, reason, &out) }
+            fields.message("pub", 0, &out, publication.write)
+        }
     }
 }
 

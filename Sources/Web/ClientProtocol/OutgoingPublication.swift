@@ -98,12 +98,10 @@ package struct OutgoingPublication: Equatable, Sendable {
     ///
     /// - Parameter missed: how many preceding publications were lost before they could be sent.
     package func json(in room: ArraySlice<UInt8>, missed: UInt64) -> [UInt8] {
-        var out: [UInt8] = []
-        var fields = MessageWriter(.json, &out)
-        fields.text("channel", 0, room, &out)
-        write(&fields, &out)
-        if missed > 0 { fields.number("missed", 0, missed, &out) }
-        fields.end(&out)
-        return out
+        MessageWriter.encode(.json) { fields, out in
+            fields.text("channel", 0, room, &out)
+            write(&fields, &out)
+            if missed > 0 { fields.number("missed", 0, missed, &out) }
+        }
     }
 }

@@ -46,6 +46,12 @@ public struct ByteWriter {
         return withUnsafeMutableBytes(of: &stage) { body(UnsafeRawBufferPointer(start: $0.baseAddress, count: count)) }
     }
 
+    /// Makes space for about this many further bytes.
+    @inline(never) package mutating func reserve(_ extra: Int) {
+        // Growing only as far as asked would copy everything for each further call.
+        if count + extra > array.capacity { array.reserveCapacity(max(count + extra, 2 * array.capacity)) }
+    }
+
     /// Keeps the capacity.
     @inline(__always) package mutating func removeAll() {
         stagedCount = 0

@@ -1,28 +1,28 @@
 /// Appends fields in Protobuf's wire format to a buffer. It writes every value that it is given, so callers must leave
 /// out default values themselves.
 package enum ProtobufWriter {
-    @inlinable package static func field(_ number: UInt64, varint value: UInt64, _ out: inout [UInt8]) {
-        append(varint: number << 3, to: &out)
-        append(varint: value, to: &out)
+    package static func field(_ number: UInt64, varint value: UInt64, _ out: inout ByteWriter) {
+        out.writeVarint(number << 3)
+        out.writeVarint(value)
     }
 
-    package static func field(_ number: UInt64, fixed value: UInt64, _ out: inout [UInt8]) {
-        append(varint: number << 3 | 1, to: &out)
-        withUnsafeBytes(of: value.littleEndian) { out.append(contentsOf: $0) }
+    package static func field(_ number: UInt64, fixed value: UInt64, _ out: inout ByteWriter) {
+        out.writeVarint(number << 3 | 1)
+        out.write(value)
     }
 
-    @inlinable package static func field(_ number: UInt64, bytes: ArraySlice<UInt8>, _ out: inout [UInt8]) {
+    package static func field(_ number: UInt64, bytes: ArraySlice<UInt8>, _ out: inout ByteWriter) {
         tagWithLength(number, &out)
-        append(varint: UInt64(bytes.count), to: &out)
-        out.append(contentsOf: bytes)
+        out.writeBytes(bytes)
     }
 
-    package static func field(_ number: UInt64, text: String, _ out: inout [UInt8]) {
-        field(number, bytes: Array(text.utf8)[...], &out)
+    package static func field(_ number: UInt64, text: String, _ out: inout ByteWriter) {
+        tagWithLength(number, &out)
+        out.writeString(text)
     }
 
-    /// Writes a field with a nested message, whose fields `body` appends.
-    package static func message(_ number: UInt64, _ out: inout [UInt8], _ body: (inout [UInt8]) -> Void) {
+    /// Writes a field with a nested message, or with bytes of a length that is not known yet, which `body` appends.
+    package static func message(_ number: UInt64, _ out: inout ByteWriter, _ body: (inout ByteWriter) -> Void) {
         tagWithLength(number, &out)
         let start = beginMessage(&out)
         body(&out)
@@ -30,35 +30,17 @@ package enum ProtobufWriter {
     }
 
     /// Begins a field whose value follows after its length: bytes, a string or a message.
-    @inlinable package static func tagWithLength(_ number: UInt64, _ out: inout [UInt8]) {
-        append(varint: number << 3 | 2, to: &out)
-    }
+    package static func tagWithLength(_ number: UInt64, _ out: inout ByteWriter) { out.writeVarint(number << 3 | 2) }
 
     /// Reserves one byte for the length of a message; `endMessage` inserts more for a message of 128 bytes or more.
     /// Returns the index in `out` at which the message's first field will begin.
-    @inlinable package static func beginMessage(_ out: inout [UInt8]) -> Int {
-        out.append(0)
+    package static func beginMessage(_ out: inout ByteWriter) -> Int {
+        out.write(UInt8(0))
         return out.count
     }
 
     /// Fills in the length of the message whose first field is at `start`.
-    @inlinable package static func endMessage(from start: Int, _ out: inout [UInt8]) {
-        var length = out.count - start
-        var position = start - 1
-        while length >= 0x80 {
-            out.insert(UInt8(truncatingIfNeeded: length) | 0x80, at: position)
-            position += 1
-            length >>= 7
-        }
-        out[position] = UInt8(length)
-    }
-
-    @inlinable static func append(varint value: UInt64, to out: inout [UInt8]) {
-        var rest = value
-        while rest >= 0x80 {
-            out.append(UInt8(truncatingIfNeeded: rest) | 0x80)
-            rest >>= 7
-        }
-        out.append(UInt8(truncatingIfNeeded: rest))
+    package static func endMessage(from start: Int, _ out: inout ByteWriter) {
+        out.replaceByte(at: start - 1, withVarint: UInt64(out.count - start))
     }
 }

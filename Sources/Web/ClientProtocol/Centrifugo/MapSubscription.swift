@@ -69,7 +69,7 @@ package struct MapResult: Equatable, Sendable {
         self.next = next
     }
 
-    func write(_ fields: inout MessageWriter, _ out: inout [UInt8]) {
+    func write(_ fields: inout MessageWriter, _ out: inout ByteWriter) {
         fields.number("type", 15, UInt64(kind.rawValue), &out)
         if phase != .live { fields.number("phase", 16, UInt64(phase.rawValue), &out) }
         if let next { fields.text("cursor", 17, Base64.url.encode(next)[...], &out) }

@@ -13,42 +13,59 @@ package enum ClientFormat: Sendable {
 /// numbers are those of `client.proto`. Our own fields begin at 1001 (docs/reference/client-protocol.md).
 struct MessageWriter {
     let format: ClientFormat
-    /// The index of the first field.
-    private let start: Int
     private var object = JSONObjectWriter()
 
-    /// Begins the message.
-    init(_ format: ClientFormat, _ out: inout [UInt8]) {
-        self.format = format
-        if format == .json {
-            out.append(UInt8(ascii: "{"))
-            start = out.count
-        } else {
-            start = ProtobufWriter.beginMessage(&out)
+    private init(_ format: ClientFormat) { self.format = format }
+
+    typealias Body = (inout MessageWriter, inout ByteWriter) -> Void
+
+    /// Appends a message with the fields that `body` writes.
+    @inline(__always) static func write(_ format: ClientFormat, to out: inout some ByteSink, _ body: Body) {
+        out.write { out in
+            let start = begin(format, &out)
+            var fields = MessageWriter(format)
+            body(&fields, &out)
+            end(format, from: start, &out)
         }
     }
 
-    /// Ends the message.
-    func end(_ out: inout [UInt8]) {
-        guard format == .protobuf else { return out.append(UInt8(ascii: "}")) }
-        ProtobufWriter.endMessage(from: start, &out)
+    static func encode(_ format: ClientFormat, _ body: Body) -> [UInt8] {
+        var out = ByteWriter()
+        write(format, to: &out, body)
+        return out.take()
+    }
+
+    /// Returns the index of the first field.
+    private static func begin(_ format: ClientFormat, _ out: inout ByteWriter) -> Int {
+        guard format == .json else { return ProtobufWriter.beginMessage(&out) }
+        out.write(UInt8(ascii: "{"))
+        return out.count
+    }
+
+    private static func end(_ format: ClientFormat, from start: Int, _ out: inout ByteWriter) {
+        if format == .json { out.write(UInt8(ascii: "}")) } else { ProtobufWriter.endMessage(from: start, &out) }
+    }
+
+    /// Begins a field that has a length in Protobuf.
+    private mutating func name(_ name: StaticString, _ number: UInt64, _ out: inout ByteWriter) {
+        if format == .json { object.name(name, &out) } else { ProtobufWriter.tagWithLength(number, &out) }
     }
 
     // MARK: Fields
 
     /// In Protobuf, fields with the value 0 are omitted, because that is the default.
-    mutating func number(_ name: StaticString, _ number: UInt64, _ value: UInt64, _ out: inout [UInt8]) {
+    mutating func number(_ name: StaticString, _ number: UInt64, _ value: UInt64, _ out: inout ByteWriter) {
         guard format == .protobuf else { return object.number(name, value, &out) }
         guard value > 0 else { return }
         ProtobufWriter.field(number, varint: value, &out)
     }
 
-    mutating func boolean(_ name: StaticString, _ number: UInt64, _ value: Bool, _ out: inout [UInt8]) {
+    mutating func boolean(_ name: StaticString, _ number: UInt64, _ value: Bool, _ out: inout ByteWriter) {
         guard format == .protobuf else { return object.boolean(name, value, &out) }
         self.number(name, number, value ? 1 : 0, &out)
     }
 
-    mutating func text(_ name: StaticString, _ number: UInt64, _ value: ArraySlice<UInt8>, _ out: inout [UInt8]) {
+    mutating func text(_ name: StaticString, _ number: UInt64, _ value: ArraySlice<UInt8>, _ out: inout ByteWriter) {
         guard format == .protobuf else { return object.text(name, value, &out) }
         // Protobuf readers refuse a whole message if one string is not UTF-8, and a room's name may contain any bytes.
         if value.withUnsafeBytes(UTF8Text.isValid) {
@@ -58,66 +75,69 @@ struct MessageWriter {
         }
     }
 
-    mutating func text(_ name: StaticString, _ number: UInt64, _ value: String, _ out: inout [UInt8]) {
-        text(name, number, Array(value.utf8)[...], &out)
+    mutating func text(_ name: StaticString, _ number: UInt64, _ value: String, _ out: inout ByteWriter) {
+        guard format == .protobuf else { return object.text(name, value, &out) }
+        if !value.isEmpty { ProtobufWriter.field(number, text: value, &out) }
     }
 
-    mutating func epoch(_ name: StaticString, _ number: UInt64, _ value: UInt64, _ out: inout [UInt8]) {
-        var text: [UInt8] = []
-        EpochText.append(value, to: &text)
-        self.text(name, number, text[...], &out)
+    /// Writes the text that `body` appends, which must be ASCII that needs no escapes, and not empty.
+    @inline(__always)
+    mutating func plainText(
+        _ name: StaticString,
+        _ number: UInt64,
+        _ out: inout ByteWriter,
+        _ body: (inout ByteWriter) -> Void
+    ) {
+        guard format == .json else { return ProtobufWriter.message(number, &out, body) }
+        self.name(name, number, &out)
+        out.write(UInt8(ascii: "\""))
+        body(&out)
+        out.write(UInt8(ascii: "\""))
+    }
+
+    mutating func epoch(_ name: StaticString, _ number: UInt64, _ value: UInt64, _ out: inout ByteWriter) {
+        plainText(name, number, &out) { EpochText.write(value, to: &$0) }
     }
 
     /// Writes the application's JSON unchanged.
-    mutating func value(_ name: StaticString, _ number: UInt64, _ value: ArraySlice<UInt8>, _ out: inout [UInt8]) {
+    mutating func value(_ name: StaticString, _ number: UInt64, _ value: ArraySlice<UInt8>, _ out: inout ByteWriter) {
         guard format == .protobuf else { return object.value(name, value, &out) }
         bytes(number, value, &out)
     }
 
     /// Writes a `StoredInfo`.
-    mutating func info(_ name: StaticString, _ number: UInt64, _ stored: ArraySlice<UInt8>, _ out: inout [UInt8]) {
+    mutating func info(_ name: StaticString, _ number: UInt64, _ stored: ArraySlice<UInt8>, _ out: inout ByteWriter) {
         value(name, number, format == .json ? StoredInfo.json(stored) : StoredInfo.bytes(stored), &out)
     }
 
     /// Writes a publication's payload: in JSON as `"data":<json>`, `"data":"text"` or `"b64data":"…"`, in Protobuf as
     /// bytes.
-    mutating func payload(_ number: UInt64, _ data: ArraySlice<UInt8>, _ form: PayloadForm, _ out: inout [UInt8]) {
+    mutating func payload(_ number: UInt64, _ data: ArraySlice<UInt8>, _ form: PayloadForm, _ out: inout ByteWriter) {
         guard format == .json else { return bytes(number, data, &out) }
         switch form {
         case .json: object.value("data", data, &out)
         case .text: object.text("data", data, &out)
-        case .binary:
-            object.name("b64data", &out)
-            out.append(UInt8(ascii: "\""))
-            Base64.standard.append(data, to: &out)
-            out.append(UInt8(ascii: "\""))
+        case .binary: plainText("b64data", number, &out) { Base64.standard.append(data, to: &$0.bytes) }
         }
     }
 
-    private func bytes(_ number: UInt64, _ value: ArraySlice<UInt8>, _ out: inout [UInt8]) {
+    private func bytes(_ number: UInt64, _ value: ArraySlice<UInt8>, _ out: inout ByteWriter) {
         guard !value.isEmpty else { return }
         ProtobufWriter.field(number, bytes: value, &out)
     }
 
     // MARK: Nested messages
 
-    typealias Body = (inout MessageWriter, inout [UInt8]) -> Void
-
-    mutating func message(_ name: StaticString, _ number: UInt64, _ out: inout [UInt8], _ body: Body) {
-        if format == .json { object.name(name, &out) } else { ProtobufWriter.tagWithLength(number, &out) }
-        nested(&out, body)
+    @inline(__always)
+    mutating func message(_ name: StaticString, _ number: UInt64, _ out: inout ByteWriter, _ body: Body) {
+        self.name(name, number, &out)
+        MessageWriter.write(format, to: &out, body)
     }
 
     /// Writes a nested message that a writer of the same format has made.
-    mutating func message(_ name: StaticString, _ number: UInt64, encoded: [UInt8], _ out: inout [UInt8]) {
-        if format == .json { object.name(name, &out) } else { ProtobufWriter.tagWithLength(number, &out) }
-        out += encoded
-    }
-
-    private func nested(_ out: inout [UInt8], _ body: Body) {
-        var inner = MessageWriter(format, &out)
-        body(&inner, &out)
-        inner.end(&out)
+    mutating func message(_ name: StaticString, _ number: UInt64, encoded: [UInt8], _ out: inout ByteWriter) {
+        self.name(name, number, &out)
+        out.writeRaw(encoded)
     }
 
     /// Writes an array of messages. In Protobuf, this is a repeated field.
@@ -125,22 +145,22 @@ struct MessageWriter {
         _ name: StaticString,
         _ number: UInt64,
         _ elements: [Element],
-        _ out: inout [UInt8],
-        _ body: (Element, inout MessageWriter, inout [UInt8]) -> Void
+        _ out: inout ByteWriter,
+        _ body: (Element, inout MessageWriter, inout ByteWriter) -> Void
     ) {
         if format == .json {
             object.name(name, &out)
-            out.append(UInt8(ascii: "["))
+            out.write(UInt8(ascii: "["))
         }
         for index in elements.indices {
             if format == .protobuf {
                 ProtobufWriter.tagWithLength(number, &out)
             } else if index > 0 {
-                out.append(UInt8(ascii: ","))
+                out.write(UInt8(ascii: ","))
             }
-            nested(&out) { body(elements[index], &$0, &$1) }
+            MessageWriter.write(format, to: &out) { body(elements[index], &$0, &$1) }
         }
-        if format == .json { out.append(UInt8(ascii: "]")) }
+        if format == .json { out.write(UInt8(ascii: "]")) }
     }
 
     /// Writes messages by name: an object in JSON, and a map in Protobuf. Each name may occur only once.
@@ -149,8 +169,8 @@ struct MessageWriter {
         _ number: UInt64,
         _ elements: [Element],
         key: (Element) -> ArraySlice<UInt8>,
-        _ out: inout [UInt8],
-        _ body: (Element, inout MessageWriter, inout [UInt8]) -> Void
+        _ out: inout ByteWriter,
+        _ body: (Element, inout MessageWriter, inout ByteWriter) -> Void
     ) {
         guard format == .json else {
             return list(name, number, elements, &out) { element, entry, out in
@@ -161,25 +181,26 @@ struct MessageWriter {
         message(name, number, &out) { entries, out in
             for element in elements {
                 entries.object.name(text: key(element), &out)
-                entries.nested(&out) { body(element, &$0, &$1) }
+                MessageWriter.write(.json, to: &out) { body(element, &$0, &$1) }
             }
         }
     }
 
     /// Writes an array of strings, for the server API.
-    mutating func texts(_ name: StaticString, _ texts: [[UInt8]], _ out: inout [UInt8]) {
+    mutating func texts(_ name: StaticString, _ texts: [[UInt8]], _ out: inout ByteWriter) {
         precondition(format == .json, "the client protocol has no such field")
         object.name(name, &out)
-        out.append(UInt8(ascii: "["))
+        out.write(UInt8(ascii: "["))
         for (index, text) in texts.enumerated() {
-            if index > 0 { out.append(UInt8(ascii: ",")) }
+            if index > 0 { out.write(UInt8(ascii: ",")) }
             JSONWriter.append(text: text[...], to: &out)
         }
-        out.append(UInt8(ascii: "]"))
+        out.write(UInt8(ascii: "]"))
     }
 
     /// Writes a JSON object of strings. In Protobuf, this is a map.
-    mutating func strings(_ name: StaticString, _ number: UInt64, _ strings: ArraySlice<UInt8>, _ out: inout [UInt8]) {
+    mutating func strings(_ name: StaticString, _ number: UInt64, _ strings: ArraySlice<UInt8>, _ out: inout ByteWriter)
+    {
         guard format == .protobuf else { return value(name, number, strings, &out) }
         for (key, value) in MessageWriter.members(of: strings) {
             message(name, number, &out) { entry, out in

@@ -10,36 +10,36 @@ package enum PushEncoder {
         _ kind: StaticString,
         _ number: UInt64,
         _ format: ClientFormat,
-        _ out: inout [UInt8],
+        _ out: inout some ByteSink,
         _ body: MessageWriter.Body
     ) {
-        var reply = MessageWriter(format, &out)
-        reply.message("push", 4, &out) { push, out in
-            if !channel.isEmpty { push.text("channel", 2, channel, &out) }
-            push.message(kind, number, &out, body)
+        MessageWriter.write(format, to: &out) { reply, out in
+            reply.message("push", 4, &out) { push, out in
+                if !channel.isEmpty { push.text("channel", 2, channel, &out) }
+                push.message(kind, number, &out, body)
+            }
         }
-        reply.end(&out)
     }
 
     /// The ping, which the client answers with an empty command.
-    package static func appendPing(as format: ClientFormat = .json, to out: inout [UInt8]) {
-        MessageWriter(format, &out).end(&out)
+    package static func appendPing(as format: ClientFormat = .json, to out: inout some ByteSink) {
+        MessageWriter.write(format, to: &out) { _, _ in }
     }
 
     package static func appendPublication(
         channel: ArraySlice<UInt8>,
-        _ publication: OutgoingPublication,
+        _ publication: borrowing OutgoingPublication,
         as format: ClientFormat = .json,
-        to out: inout [UInt8]
+        to out: inout some ByteSink
     ) {
-        push(channel, "pub", 4, format, &out, publication.write)
+        push(channel, "pub", 4, format, &out) { publication.write(&$0, &$1) }
     }
 
     package static func appendJoin(
         channel: ArraySlice<UInt8>,
         _ info: ClientInfo,
         as format: ClientFormat = .json,
-        to out: inout [UInt8]
+        to out: inout some ByteSink
     ) {
         push(channel, "join", 5, format, &out) { fields, out in fields.message("info", 1, &out, info.write) }
     }
@@ -48,7 +48,7 @@ package enum PushEncoder {
         channel: ArraySlice<UInt8>,
         _ info: ClientInfo,
         as format: ClientFormat = .json,
-        to out: inout [UInt8]
+        to out: inout some ByteSink
     ) {
         push(channel, "leave", 6, format, &out) { fields, out in fields.message("info", 1, &out, info.write) }
     }
@@ -62,7 +62,7 @@ package enum PushEncoder {
         offset: UInt64,
         data: ArraySlice<UInt8> = [],
         as format: ClientFormat = .json,
-        to out: inout [UInt8]
+        to out: inout some ByteSink
     ) {
         push(channel, "subscribe", 9, format, &out) { fields, out in
             if recoverable { fields.boolean("recoverable", 1, true, &out) }
@@ -79,7 +79,7 @@ package enum PushEncoder {
         channel: ArraySlice<UInt8>,
         _ code: UnsubscribeCode,
         as format: ClientFormat = .json,
-        to out: inout [UInt8]
+        to out: inout some ByteSink
     ) {
         push(channel, "unsubscribe", 7, format, &out) { fields, out in
             fields.number("code", 2, UInt64(code.code), &out)
@@ -91,7 +91,7 @@ package enum PushEncoder {
     package static func appendDisconnect(
         _ disconnect: Disconnect,
         as format: ClientFormat = .json,
-        to out: inout [UInt8]
+        to out: inout some ByteSink
     ) {
         push([], "disconnect", 11, format, &out) { fields, out in
             fields.number("code", 1, UInt64(disconnect.code), &out)
@@ -109,7 +109,7 @@ package enum PushEncoder {
         last: UInt64,
         reason: String,
         as format: ClientFormat = .json,
-        to out: inout [UInt8]
+        to out: inout some ByteSink
     ) {
         push(channel, "gap", 1001, format, &out) { fields, out in
             fields.epoch("epoch", 1, epoch, &out)
@@ -124,13 +124,13 @@ package enum PushEncoder {
         channel: ArraySlice<UInt8>,
         offset: UInt64,
         as format: ClientFormat = .json,
-        to out: inout [UInt8]
+        to out: inout some ByteSink
     ) {
         push(channel, "given_up", 1003, format, &out) { fields, out in fields.number("offset", 1, offset, &out) }
     }
 
     /// Our extension: the client was refused because too much was in flight, and may publish again.
-    package static func appendDrain(as format: ClientFormat = .json, to out: inout [UInt8]) {
+    package static func appendDrain(as format: ClientFormat = .json, to out: inout some ByteSink) {
         push([], "drain", 1004, format, &out) { _, _ in }
     }
 
@@ -141,7 +141,7 @@ package enum PushEncoder {
         count: UInt64,
         reason: String,
         as format: ClientFormat = .json,
-        to out: inout [UInt8]
+        to out: inout some ByteSink
     ) {
         push(channel, "dropped", 1002, format, &out) { fields, out in
             fields.number("count", 1, count, &out)
@@ -152,14 +152,14 @@ package enum PushEncoder {
 
 extension OutgoingPublication {
     /// Used in pushes, histories and recoveries.
-    func write(_ fields: inout MessageWriter, _ out: inout [UInt8]) {
+    func write(_ fields: inout MessageWriter, _ out: inout ByteWriter) {
         fields.payload(4, data, form, &out)
         if isDelta { fields.boolean("delta", 8, true, &out) }
         if let key { fields.text("key", 11, key[...], &out) }
         if isRemoval { fields.boolean("removed", 12, true, &out) }
         if offset > 0 { fields.number("offset", 6, offset, &out) }
         if time > 0 { fields.number("time", 9, time, &out) }
-        if let id { fields.text("id", 1001, id.text[...], &out) }
+        if let id { fields.plainText("id", 1001, &out) { id.write(to: &$0) } }
         if attempt > 0 { fields.number("attempt", 1002, attempt, &out) }
         if omittedBytes > 0 { fields.number("omitted_bytes", 0, UInt64(omittedBytes), &out) }
         if isChange, let change { fields.message("change", 1003, &out, change.write) }
@@ -181,8 +181,16 @@ extension OutgoingPublication {
     }
 }
 
+extension ByteWriter {
+    /// Grows once for a page, rather than several times while it is written.
+    mutating func reserveCapacity(for page: [OutgoingPublication]) {
+        guard page.count > 1 else { return }
+        reserve(page.indices.reduce(128) { $0 + page[$1].data.count + 192 })
+    }
+}
+
 extension ClientInfo {
-    @inline(__always) func write(_ fields: inout MessageWriter, _ out: inout [UInt8]) {
+    @inline(__always) func write(_ fields: inout MessageWriter, _ out: inout ByteWriter) {
         fields.text("user", 1, user, &out)
         fields.text("client", 2, client, &out)
         if !connectionInfo.isEmpty { fields.info("conn_info", 3, connectionInfo, &out) }

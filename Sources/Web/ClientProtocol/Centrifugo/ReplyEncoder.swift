@@ -1,3 +1,6 @@
+import JSON
+import Primitives
+
 /// Encodes the replies `{"id":n,"<method>":{…}}` of the Centrifugo client protocol v2.
 ///
 /// Members that are false, 0 or empty are omitted, as the reference server does. No line feed is written, so the caller
@@ -8,22 +11,13 @@ package enum ReplyEncoder {
         _ method: StaticString,
         _ number: UInt64,
         _ format: ClientFormat,
-        _ out: inout [UInt8],
+        _ out: inout some ByteSink,
         _ body: MessageWriter.Body = { _, _ in }
     ) {
-        var reply = MessageWriter(format, &out)
-        reply.number("id", 1, UInt64(id), &out)
-        reply.message(method, number, &out, body)
-        reply.end(&out)
-    }
-
-    /// Encodes a result that many clients get, each in a reply with its own id.
-    private static func encode(_ format: ClientFormat, _ body: MessageWriter.Body) -> [UInt8] {
-        var out: [UInt8] = []
-        var fields = MessageWriter(format, &out)
-        body(&fields, &out)
-        fields.end(&out)
-        return out
+        MessageWriter.write(format, to: &out) { reply, out in
+            reply.number("id", 1, UInt64(id), &out)
+            reply.message(method, number, &out, body)
+        }
     }
 
     private static func reply(
@@ -32,19 +26,19 @@ package enum ReplyEncoder {
         _ number: UInt64,
         _ format: ClientFormat,
         encoded: [UInt8],
-        _ out: inout [UInt8]
+        _ out: inout some ByteSink
     ) {
-        var reply = MessageWriter(format, &out)
-        reply.number("id", 1, UInt64(id), &out)
-        reply.message(method, number, encoded: encoded, &out)
-        reply.end(&out)
+        MessageWriter.write(format, to: &out) { reply, out in
+            reply.number("id", 1, UInt64(id), &out)
+            reply.message(method, number, encoded: encoded, &out)
+        }
     }
 
     package static func appendError(
         id: UInt32,
         _ error: ClientError,
         as format: ClientFormat = .json,
-        to out: inout [UInt8]
+        to out: inout some ByteSink
     ) {
         reply(id, "error", 2, format, &out, error.write)
     }
@@ -53,7 +47,7 @@ package enum ReplyEncoder {
         id: UInt32,
         _ result: ConnectResult,
         as format: ClientFormat = .json,
-        to out: inout [UInt8]
+        to out: inout some ByteSink
     ) {
         reply(id, "connect", 5, format, &out) { fields, out in
             fields.text("client", 1, result.client, &out)
@@ -81,20 +75,26 @@ package enum ReplyEncoder {
         id: UInt32,
         _ result: SubscribeResult,
         as format: ClientFormat = .json,
-        to out: inout [UInt8]
+        to out: inout some ByteSink
     ) {
         reply(id, "subscribe", 6, format, &out) { fields, out in write(result, &fields, &out) }
     }
 
+    /// Encodes a result that many clients get, each in a reply with its own id.
     package static func encode(_ result: SubscribeResult, as format: ClientFormat) -> [UInt8] {
-        encode(format) { fields, out in write(result, &fields, &out) }
+        MessageWriter.encode(format) { fields, out in write(result, &fields, &out) }
     }
 
-    package static func appendSubscribe(id: UInt32, encoded: [UInt8], as format: ClientFormat, to out: inout [UInt8]) {
+    package static func appendSubscribe(
+        id: UInt32,
+        encoded: [UInt8],
+        as format: ClientFormat,
+        to out: inout some ByteSink
+    ) {
         reply(id, "subscribe", 6, format, encoded: encoded, &out)
     }
 
-    private static func write(_ result: SubscribeResult, _ fields: inout MessageWriter, _ out: inout [UInt8]) {
+    private static func write(_ result: SubscribeResult, _ fields: inout MessageWriter, _ out: inout ByteWriter) {
         if result.expires {
             fields.boolean("expires", 1, true, &out)
             fields.number("ttl", 2, UInt64(result.timeToLive), &out)
@@ -124,14 +124,15 @@ package enum ReplyEncoder {
         _ publications: [OutgoingPublication],
         _ number: UInt64,
         _ fields: inout MessageWriter,
-        _ out: inout [UInt8]
+        _ out: inout ByteWriter
     ) {
+        out.reserveCapacity(for: publications)
         fields.list("publications", number, publications, &out) { publication, fields, out in
             publication.write(&fields, &out)
         }
     }
 
-    package static func appendUnsubscribe(id: UInt32, as format: ClientFormat = .json, to out: inout [UInt8]) {
+    package static func appendUnsubscribe(id: UInt32, as format: ClientFormat = .json, to out: inout some ByteSink) {
         reply(id, "unsubscribe", 7, format, &out)
     }
 
@@ -143,7 +144,7 @@ package enum ReplyEncoder {
         offset: UInt64 = 0,
         isDuplicate: Bool = false,
         as format: ClientFormat = .json,
-        to out: inout [UInt8]
+        to out: inout some ByteSink
     ) {
         reply(id, "publish", 8, format, &out) { fields, out in
             writeOutcome(epoch: epoch, offset: offset, isDuplicate: isDuplicate, &fields, &out)
@@ -155,7 +156,7 @@ package enum ReplyEncoder {
         offset: UInt64,
         isDuplicate: Bool,
         _ fields: inout MessageWriter,
-        _ out: inout [UInt8]
+        _ out: inout ByteWriter
     ) {
         if let epoch {
             fields.number("offset", 1001, offset, &out)
@@ -173,7 +174,7 @@ package enum ReplyEncoder {
         offset: UInt64,
         next: UInt64? = nil,
         as format: ClientFormat = .json,
-        to out: inout [UInt8]
+        to out: inout some ByteSink
     ) {
         reply(id, "history", 11, format, &out) { fields, out in
             writeHistory(publications, epoch: epoch, offset: offset, &fields, &out)
@@ -186,7 +187,7 @@ package enum ReplyEncoder {
         epoch: UInt64,
         offset: UInt64,
         _ fields: inout MessageWriter,
-        _ out: inout [UInt8]
+        _ out: inout ByteWriter
     ) {
         write(publications, 1, &fields, &out)
         fields.epoch("epoch", 2, epoch, &out)
@@ -195,10 +196,15 @@ package enum ReplyEncoder {
 
     /// Each `client` id may occur only once. As our extension, `cursor` points to the next page.
     package static func encode(_ clients: [ClientInfo], cursor: UInt64?, as format: ClientFormat) -> [UInt8] {
-        encode(format) { fields, out in writePresence(clients, cursor: cursor, &fields, &out) }
+        MessageWriter.encode(format) { fields, out in writePresence(clients, cursor: cursor, &fields, &out) }
     }
 
-    package static func appendPresence(id: UInt32, encoded: [UInt8], as format: ClientFormat, to out: inout [UInt8]) {
+    package static func appendPresence(
+        id: UInt32,
+        encoded: [UInt8],
+        as format: ClientFormat,
+        to out: inout some ByteSink
+    ) {
         reply(id, "presence", 9, format, encoded: encoded, &out)
     }
 
@@ -206,7 +212,7 @@ package enum ReplyEncoder {
         _ clients: [ClientInfo],
         cursor: UInt64?,
         _ fields: inout MessageWriter,
-        _ out: inout [UInt8]
+        _ out: inout ByteWriter
     ) {
         fields.map("presence", 1, clients, key: \.client, &out) { info, fields, out in info.write(&fields, &out) }
         if let cursor { fields.epoch("cursor", 1001, cursor, &out) }
@@ -217,15 +223,19 @@ package enum ReplyEncoder {
         clients: UInt64,
         users: UInt64,
         as format: ClientFormat = .json,
-        to out: inout [UInt8]
+        to out: inout some ByteSink
     ) {
         reply(id, "presence_stats", 10, format, &out) { fields, out in
             writePresenceStats(clients: clients, users: users, &fields, &out)
         }
     }
 
-    static func writePresenceStats(clients: UInt64, users: UInt64, _ fields: inout MessageWriter, _ out: inout [UInt8])
-    {
+    static func writePresenceStats(
+        clients: UInt64,
+        users: UInt64,
+        _ fields: inout MessageWriter,
+        _ out: inout ByteWriter
+    ) {
         fields.number("num_clients", 1, clients, &out)
         fields.number("num_users", 2, users, &out)
     }
@@ -235,7 +245,7 @@ package enum ReplyEncoder {
         id: UInt32,
         data: ArraySlice<UInt8>,
         as format: ClientFormat = .json,
-        to out: inout [UInt8]
+        to out: inout some ByteSink
     ) {
         reply(id, "rpc", 13, format, &out) { fields, out in
             if !data.isEmpty { fields.value("data", 1, data, &out) }
@@ -249,7 +259,7 @@ package enum ReplyEncoder {
         version: ArraySlice<UInt8>,
         timeToLive: UInt32,
         as format: ClientFormat = .json,
-        to out: inout [UInt8]
+        to out: inout some ByteSink
     ) {
         reply(id, "refresh", 14, format, &out) { fields, out in
             if !client.isEmpty { fields.text("client", 1, client, &out) }
@@ -266,7 +276,7 @@ package enum ReplyEncoder {
         id: UInt32,
         timeToLive: UInt32,
         as format: ClientFormat = .json,
-        to out: inout [UInt8]
+        to out: inout some ByteSink
     ) {
         reply(id, "sub_refresh", 15, format, &out) { fields, out in
             if timeToLive > 0 {
@@ -276,7 +286,7 @@ package enum ReplyEncoder {
         }
     }
 
-    package static func appendPing(id: UInt32, as format: ClientFormat = .json, to out: inout [UInt8]) {
+    package static func appendPing(id: UInt32, as format: ClientFormat = .json, to out: inout some ByteSink) {
         reply(id, "ping", 12, format, &out)
     }
 
@@ -285,13 +295,13 @@ package enum ReplyEncoder {
         id: UInt32,
         offset: UInt64,
         as format: ClientFormat = .json,
-        to out: inout [UInt8]
+        to out: inout some ByteSink
     ) {
         reply(id, "ack", 1001, format, &out) { fields, out in fields.number("offset", 1, offset, &out) }
     }
 
     /// Answers our `nack` command.
-    package static func appendRefusal(id: UInt32, as format: ClientFormat = .json, to out: inout [UInt8]) {
+    package static func appendRefusal(id: UInt32, as format: ClientFormat = .json, to out: inout some ByteSink) {
         reply(id, "nack", 1002, format, &out) { _, _ in }
     }
 
@@ -300,18 +310,14 @@ package enum ReplyEncoder {
         id: UInt32,
         _ result: ServerResult,
         as format: ClientFormat,
-        to out: inout [UInt8]
+        to out: inout some ByteSink
     ) {
-        var data: [UInt8] = []
-        var fields = MessageWriter(.json, &data)
-        result.write(&fields, &data)
-        fields.end(&data)
-        appendRPC(id: id, data: data[...], as: format, to: &out)
+        appendRPC(id: id, data: MessageWriter.encode(.json, result.write)[...], as: format, to: &out)
     }
 }
 
 extension ClientError {
-    func write(_ fields: inout MessageWriter, _ out: inout [UInt8]) {
+    func write(_ fields: inout MessageWriter, _ out: inout ByteWriter) {
         fields.number("code", 1, UInt64(code), &out)
         fields.text("message", 2, message, &out)
         if isTemporary { fields.boolean("temporary", 3, true, &out) }

@@ -1,3 +1,5 @@
+import Primitives
+
 /// Our extension: a publication changes an earlier message, or is a message with its changes applied.
 package struct OutgoingChange: Equatable, Sendable {
     /// `edit`, `append`, `remove` or `folded`.
@@ -54,7 +56,7 @@ package struct OutgoingChange: Equatable, Sendable {
             }
     }
 
-    func write(_ fields: inout MessageWriter, _ out: inout [UInt8]) {
+    func write(_ fields: inout MessageWriter, _ out: inout ByteWriter) {
         fields.text("kind", 1, kind, &out)
         fields.number("message", 2, message, &out)
         fields.number("version", 3, version, &out)

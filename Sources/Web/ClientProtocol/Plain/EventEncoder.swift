@@ -1,13 +1,15 @@
 import JSON
+import Primitives
 
 /// Encodes the server-sent events of `/sse`. Source: https://html.spec.whatwg.org/multipage/server-sent-events.html
 package enum EventEncoder {
     package static func appendPublication(
         _ publication: OutgoingPublication,
         room: ArraySlice<UInt8>,
-        to out: inout [UInt8]
+        to out: inout some ByteSink
     ) {
-        event(publication.change?.isFolded == false ? "change" : nil, room, &out, publication.write)
+        let isChange = publication.isChange && publication.change?.isFolded == false
+        event(isChange ? "change" : nil, room, &out) { publication.write(&$0, &$1) }
     }
 
     /// `epoch` is nil if the room has no positions.
@@ -16,7 +18,7 @@ package enum EventEncoder {
         client: [UInt8],
         epoch: UInt64?,
         offset: UInt64,
-        to out: inout [UInt8]
+        to out: inout some ByteSink
     ) {
         event("joined", room, &out) { fields, out in
             fields.text("client", 0, client[...], &out)
@@ -27,11 +29,11 @@ package enum EventEncoder {
     }
 
     /// The client has all messages up to `offset` that pass its filter.
-    package static func appendPosition(room: ArraySlice<UInt8>, offset: UInt64, to out: inout [UInt8]) {
+    package static func appendPosition(room: ArraySlice<UInt8>, offset: UInt64, to out: inout some ByteSink) {
         event("position", room, &out) { fields, out in fields.number("offset", 0, offset, &out) }
     }
 
-    package static func appendLeft(room: ArraySlice<UInt8>, to out: inout [UInt8]) {
+    package static func appendLeft(room: ArraySlice<UInt8>, to out: inout some ByteSink) {
         event("left", room, &out) { _, _ in }
     }
 
@@ -40,7 +42,7 @@ package enum EventEncoder {
         first: UInt64,
         last: UInt64,
         reason: String,
-        to out: inout [UInt8]
+        to out: inout some ByteSink
     ) {
         event("gap", room, &out) { fields, out in
             fields.number("from", 0, first, &out)
@@ -49,14 +51,19 @@ package enum EventEncoder {
         }
     }
 
-    package static func appendDropped(room: ArraySlice<UInt8>, count: UInt64, reason: String, to out: inout [UInt8]) {
+    package static func appendDropped(
+        room: ArraySlice<UInt8>,
+        count: UInt64,
+        reason: String,
+        to out: inout some ByteSink
+    ) {
         event("dropped", room, &out) { fields, out in
             fields.number("count", 0, count, &out)
             fields.text("reason", 0, reason, &out)
         }
     }
 
-    package static func appendDisconnect(_ disconnect: Disconnect, to out: inout [UInt8]) {
+    package static func appendDisconnect(_ disconnect: Disconnect, to out: inout some ByteSink) {
         event("disconnect", [], &out) { fields, out in
             fields.number("code", 0, UInt64(disconnect.code), &out)
             fields.text("reason", 0, disconnect.reason, &out)
@@ -65,29 +72,35 @@ package enum EventEncoder {
     }
 
     /// Sets how long the client waits before it reconnects. The line becomes part of the next event.
-    package static func appendRetry(milliseconds: UInt64, to out: inout [UInt8]) {
-        out += "retry: \(milliseconds)\n".utf8
+    package static func appendRetry(milliseconds: UInt64, to out: inout some ByteSink) {
+        out.write { $0.writeText("retry: \(milliseconds)\n") }
     }
 
     /// No event can keep an `EventSource` from reconnecting, but this makes it wait for a day.
-    package static func appendStayAway(to out: inout [UInt8]) { appendRetry(milliseconds: 86_400_000, to: &out) }
+    package static func appendStayAway(to out: inout some ByteSink) { appendRetry(milliseconds: 86_400_000, to: &out) }
 
     /// A comment, which keeps proxies from closing an idle stream. No blank line follows, because some libraries would
     /// report an empty event.
-    package static func appendPing(to out: inout [UInt8]) { out += ": ping\n".utf8 }
+    package static func appendPing(to out: inout some ByteSink) { out.write { $0.writeLiteral(": ping\n") } }
 
     private static func event(
-        _ name: String?,
+        _ name: StaticString?,
         _ room: ArraySlice<UInt8>,
-        _ out: inout [UInt8],
+        _ out: inout some ByteSink,
         _ body: MessageWriter.Body
     ) {
-        if let name { out += "event: \(name)\n".utf8 }
-        JSONWriter.append(literal: "data: ", to: &out)
-        var fields = MessageWriter(.json, &out)
-        if !room.isEmpty { fields.text("room", 0, room, &out) }
-        body(&fields, &out)
-        fields.end(&out)
-        JSONWriter.append(literal: "\n\n", to: &out)
+        out.write { out in
+            if let name {
+                out.writeLiteral("event: ")
+                out.writeLiteral(name)
+                out.writeLiteral("\n")
+            }
+            out.writeLiteral("data: ")
+            MessageWriter.write(.json, to: &out) { fields, out in
+                if !room.isEmpty { fields.text("room", 0, room, &out) }
+                body(&fields, &out)
+            }
+            out.writeLiteral("\n\n")
+        }
     }
 }

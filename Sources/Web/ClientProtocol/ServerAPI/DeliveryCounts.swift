@@ -18,7 +18,7 @@ package struct DeliveryCounts: Equatable, Sendable {
         givenUp &+= other.givenUp
     }
 
-    func write(_ fields: inout MessageWriter, _ out: inout [UInt8]) {
+    func write(_ fields: inout MessageWriter, _ out: inout ByteWriter) {
         fields.number("delivered", 0, delivered, &out)
         fields.number("acknowledged", 0, acknowledged, &out)
         fields.number("repeated", 0, repeated, &out)

@@ -1,4 +1,5 @@
 import JSON
+import Primitives
 
 /// The fields that turn a server API publish into a scheduled message.
 package struct ScheduleFields: Equatable, Sendable {
@@ -49,7 +50,7 @@ package struct ListedMessage: Sendable {
         self.publication = publication
     }
 
-    func write(_ fields: inout MessageWriter, _ out: inout [UInt8]) {
+    func write(_ fields: inout MessageWriter, _ out: inout ByteWriter) {
         fields.text("schedule_id", 0, id[...], &out)
         fields.number("publish_at_ms", 0, due, &out)
         publication.write(&fields, &out)

@@ -1,4 +1,5 @@
 import JSON
+import Primitives
 
 /// The bodies of the server API, `POST /api/<method>`, in the format of Centrifugo v6.
 ///
@@ -16,21 +17,18 @@ package enum ServerAPI {
     package static let listLimit = 32
 
     /// Appends the body of the response.
-    package static func append(_ result: ServerResult, to out: inout [UInt8]) {
+    package static func append(_ result: ServerResult, to out: inout some ByteSink) {
         if case .pipeline(let outcomes) = result { return append(lines: outcomes, to: &out) }
-        var answer = MessageWriter(.json, &out)
-        if case .batch = result {
-            result.write(&answer, &out)
-        } else {
-            write(.success(result), as: "result", &answer, &out)
+        MessageWriter.write(.json, to: &out) { answer, out in
+            if case .batch = result { return result.write(&answer, &out) }
+            answer.message("result", 0, &out) { result.write(&$0, &$1) }
         }
-        answer.end(&out)
     }
 
     /// The last line has no line feed, because cent.js would parse the empty string after it.
-    private static func append(lines outcomes: [Result<ServerResult, ClientError>], to out: inout [UInt8]) {
+    private static func append(lines outcomes: [Result<ServerResult, ClientError>], to out: inout some ByteSink) {
         for (index, outcome) in outcomes.enumerated() {
-            if index > 0 { out.append(0x0A) }
+            if index > 0 { out.write(UInt8(0x0A)) }
             switch outcome {
             case .success(let result): append(result, to: &out)
             case .failure(let error): appendError(error, to: &out)
@@ -38,10 +36,8 @@ package enum ServerAPI {
         }
     }
 
-    package static func appendError(_ error: ClientError, to out: inout [UInt8]) {
-        var answer = MessageWriter(.json, &out)
-        write(.failure(error), as: "result", &answer, &out)
-        answer.end(&out)
+    package static func appendError(_ error: ClientError, to out: inout some ByteSink) {
+        MessageWriter.write(.json, to: &out) { write(.failure(error), as: "result", &$0, &$1) }
     }
 
     /// No field numbers are needed, because the server API only uses JSON.
@@ -49,7 +45,7 @@ package enum ServerAPI {
         _ outcome: Result<ServerResult, ClientError>,
         as name: StaticString,
         _ fields: inout MessageWriter,
-        _ out: inout [UInt8]
+        _ out: inout ByteWriter
     ) {
         switch outcome {
         case .success(let result): fields.message(name, 0, &out, result.write)
@@ -124,7 +120,7 @@ package enum ServerResult: Sendable {
         }
     }
 
-    func write(_ fields: inout MessageWriter, _ out: inout [UInt8]) {
+    func write(_ fields: inout MessageWriter, _ out: inout ByteWriter) {
         switch self {
         case .publish(let epoch, let offset, let isDuplicate), .changed(_, let epoch, let offset, let isDuplicate):
             ReplyEncoder.writeOutcome(epoch: epoch, offset: offset, isDuplicate: isDuplicate, &fields, &out)
@@ -135,6 +131,7 @@ package enum ServerResult: Sendable {
                 ServerAPI.write(outcome, as: (try? outcome.get())?.name ?? "error", &fields, &out)
             }
         case .history(let publications, let epoch, let offset):
+            out.reserveCapacity(for: publications)
             fields.list("publications", 0, publications, &out) { publication, fields, out in
                 publication.write(&fields, &out)
                 // Python's `cent` requires the member.

@@ -64,7 +64,7 @@ package struct SessionReport: Equatable, Sendable {
     private var truncation: [UInt8]? { matched > connections.count ? connections.last?.client : nil }
 
     /// Writes the report in the format of the server API.
-    func write(as method: ServerMethod, _ fields: inout MessageWriter, _ out: inout [UInt8]) {
+    func write(as method: ServerMethod, _ fields: inout MessageWriter, _ out: inout ByteWriter) {
         switch method {
         case .connections:
             fields.map("connections", 0, connections, key: { $0.client[...] }, &out) { $0.write(&$1, &$2) }
@@ -156,7 +156,7 @@ package struct ConnectionRecord: Equatable, Sendable {
         rooms.reduce(200 + user.count + info.count) { $0 + $1.count + 6 } + roles.reduce(0) { $0 + $1.utf8.count + 3 }
     }
 
-    fileprivate func write(_ fields: inout MessageWriter, _ out: inout [UInt8]) {
+    fileprivate func write(_ fields: inout MessageWriter, _ out: inout ByteWriter) {
         fields.text("user", 0, user[...], &out)
         fields.text("transport", 0, transport, &out)
         fields.text("protocol", 0, dialect, &out)
@@ -215,7 +215,7 @@ package struct NodeRecord: Equatable, Sendable {
 
     package init() {}
 
-    fileprivate func write(_ fields: inout MessageWriter, _ out: inout [UInt8]) {
+    fileprivate func write(_ fields: inout MessageWriter, _ out: inout ByteWriter) {
         fields.text("uid", 0, identity, &out)
         fields.text("name", 0, name, &out)
         fields.text("version", 0, version, &out)

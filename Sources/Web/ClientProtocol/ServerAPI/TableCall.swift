@@ -133,7 +133,7 @@ package enum TableResult: Sendable {
     /// How many keys there are, or were before they were cleared.
     case count(UInt64)
 
-    func write(_ fields: inout MessageWriter, _ out: inout [UInt8]) {
+    func write(_ fields: inout MessageWriter, _ out: inout ByteWriter) {
         switch self {
         case .changed(let epoch, let offset):
             ReplyEncoder.writeOutcome(epoch: epoch, offset: offset, isDuplicate: false, &fields, &out)
