@@ -63,6 +63,38 @@ struct FlightTests {
         await server.stop()
     }
 
+    @Test("Consecutive publishes of a transaction are in flight together, and its replies keep their order")
+    func publishesInTransaction() async throws {
+        let server = try await LocalRESPServer.start()
+        let (client, listener) = (try RESPClient(server), try RESPClient(server))
+        _ = listener("SUBSCRIBE heard")
+        let run = ["PUBLISH c x", "PUBLISH heard x", "PUBLISH \u{1}shard:c x", "SPUBLISH c x", "PUBLISH heard y"]
+        #expect(client("MULTI") == "OK")
+        for line in run + ["ECHO between"] + run { #expect(client(line) == "QUEUED") }
+        try await server.onLoop { broker, _ in broker.isHolding = true }
+        client.send("EXEC")
+        while try await server.onLoop({ broker, _ in broker.heldCount }) < 4 {}
+        try settle(server)
+        #expect(try await server.onLoop { broker, _ in broker.heldCount } == 4, "ECHO waits for them")
+        try await server.onLoop { broker, _ in broker.release() }
+        let reply = client.reply()
+        let replies = run.map { client($0) }.joined(separator: " ")
+        #expect(reply == "[\(replies) between \(replies)]")
+        await server.stop()
+    }
+
+    @Test("A transaction may have more publishes than can be in flight")
+    func manyPublishesInTransaction() async throws {
+        let server = try await LocalRESPServer.start()
+        let client = try RESPClient(server)
+        let count = 2 * RESPSettings().publishesInFlight + 1
+        client.raw("MULTI\r\n" + String(repeating: "PUBLISH c x\r\n", count: count) + "EXEC\r\nECHO after\r\n")
+        for _ in 0...count { _ = client.reply() }
+        #expect(client.reply() == "[" + Array(repeating: ":0", count: count).joined(separator: " ") + "]")
+        #expect(client.reply() == "after")
+        await server.stop()
+    }
+
     @Test("A burst holds its replies until its deadline or its first error", arguments: [false, true])
     func endOfBurst(fails: Bool) {
         var bursts = PublishBursts()

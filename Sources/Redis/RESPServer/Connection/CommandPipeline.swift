@@ -423,6 +423,7 @@ struct CommandPipeline {
         _ publish: consuming PendingPublish,
         bytes: Int,
         answer: Result<Int, RequestError>?,
+        inBurst: Bool = true,
         _ budget: inout FlightBudget
     ) {
         guard stage != .closed else { return }
@@ -430,7 +431,7 @@ struct CommandPipeline {
         let cost = bytes + CommandPipeline.publishOverhead
         lastRequest += 1
         // Several bursts fit into the window, so that a client that fills it keeps all stages busy.
-        if case nil = answer { bursts.add(lastRequest, longest: budget.publishes / 4, at: publish.started) }
+        if case nil = answer, inBurst { bursts.add(lastRequest, longest: budget.publishes / 4, at: publish.started) }
         publishes.add(publish, number: lastRequest, bytes: cost, answer: answer)
         budget.spend(cost)
         stage = .publishes

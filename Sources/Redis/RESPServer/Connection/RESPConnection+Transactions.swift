@@ -262,11 +262,18 @@ extension RESPConnection {
         continueTransaction()
     }
 
+    /// Consecutive publishes are in flight together, as in a pipeline, so that they share their syncs.
+    private func mayFollowPublishes(_ mixed: MixedTransaction) -> Bool {
+        guard pipeline.isPublishing, let row = mixed.nextRow(toRunAt: reply.count, within: shard.unread.memory.limit)
+        else { return false }
+        return registry.rows[row].traits.contains(.publish) && pipeline.admitPublish(holdsMessages: false, shard.budget)
+    }
+
     /// Runs the transaction's commands until one must wait. Called again when that command has its reply.
     func continueTransaction() {
         guard let mixed = mixedTransaction else { return }
         mixed.advance {
-            while pipeline.isIdle {
+            while pipeline.isIdle || mayFollowPublishes(mixed) {
                 switch mixed.next(mark: reply.count) {
                 case .reply(let bytes): reply.raw(bytes)
                 case .run where mixed.ownBytes > shard.unread.memory.limit:

@@ -111,6 +111,12 @@ final class MixedTransaction {
         self.exec = exec
     }
 
+    /// The row of the next command if the shard runs it, and the shard's replies up to `mark` are within the limit.
+    func nextRow(toRunAt mark: Int, within limit: Int) -> Int? {
+        guard let command = queue.first, !command.isKeys, mark - keyBytes <= limit else { return nil }
+        return command.row
+    }
+
     /// Returns the next step, whose reply begins at `mark`.
     func next(mark: Int) -> Step {
         guard let command = queue.popFirst() else { return .finish(exec) }

@@ -8,13 +8,16 @@ import Tracing
 
 /// PUBLISH, SPUBLISH, and channel queries.
 extension RESPConnection {
-    /// In a transaction, PUBLISH and SPUBLISH run one at a time, because their replies have fixed positions.
+    /// Runs a PUBLISH or SPUBLISH of a transaction. It may follow others that are in flight.
     func publishInTransaction(_ arguments: [[UInt8]], _ kind: RESPNode.ChannelKind) {
         var publish = PendingPublish(row: currentCommand.row, started: currentCommand.started)
+        publish.name = arguments[0].withUnsafeBytes { CommandSpelling($0) }
         let answer = arguments[1].withUnsafeBytes { name in
             arguments[2].withUnsafeBytes { payload in offer(kind, name, payload, as: &publish) }
         }
-        guard let answer else { return expectAnswer(publish, bytes: arguments[2].count) }
+        guard let answer, !pipeline.isPublishing else {
+            return expectAnswer(publish, bytes: arguments[2].count, answer)
+        }
         write(answer)
     }
 
@@ -89,9 +92,10 @@ extension RESPConnection {
     private func expectAnswer(
         _ publish: consuming PendingPublish,
         bytes: Int,
-        _ answer: Result<Int, RequestError>? = nil
+        _ answer: Result<Int, RequestError>?
     ) {
-        pipeline.launchPublish(publish, bytes: bytes, answer: answer, &shard.budget)
+        // The replies of a transaction are sent together anyway.
+        pipeline.launchPublish(publish, bytes: bytes, answer: answer, inBurst: mixedTransaction == nil, &shard.budget)
         // In RESP3, a client gets its own message after the reply to its publish.
         if isSubscriber { holdMessages() }
     }
@@ -120,12 +124,9 @@ extension RESPConnection {
         while let (publish, answer) = pipeline.nextPublish(&shard.budget) {
             // Delivery is at most once. An error would make the client retry a publish whose outcome is unknown.
             if case .failure(let error) = answer, !error.isDefinite { return closeOnUnknownOutcome() }
-            if mixedTransaction != nil {
-                write(answer)
-                return completeCommand()
-            }
             finish(publish, answer)
         }
+        if mixedTransaction != nil { return continueTransaction() }
         if pipeline.isIdle { releaseMessages() }
         proceed()
     }
@@ -136,10 +137,12 @@ extension RESPConnection {
             let channel = shard.channel(message.room).name
             noteSlow(microseconds, publish: PublishExcerpt(publish.name, channel: channel, body: message.body))
         }
-        guard case .success(let count) = answer else {
+        guard case .success(let count) = answer, mixedTransaction == nil else {
+            let mark = reply.count
             write(answer)
-            shard.metrics.count(publish.row, microseconds: microseconds, reply: reply.bytes)
-            return flushReply()
+            shard.metrics.count(publish.row, microseconds: microseconds, reply: reply.bytes[mark...])
+            if mixedTransaction == nil { flushReply() }
+            return
         }
         shard.metrics.commands[publish.row].called(microseconds: microseconds, failed: false)
         self.answer(integer: count)
