@@ -1,5 +1,3 @@
-import DequeModule
-
 /// Identifies one incarnation of a relay: the source of a stream of commands to a partition. With it, a command that
 /// is sent again after a failover takes effect only once (Raft dissertation 6.3, RIFL).
 public struct RelayID: RawRepresentable, Hashable, Sendable {
@@ -46,10 +44,10 @@ public struct RelayStreams<Outcome: StreamOutcome>: Sendable {
     @usableFromInline struct Stream: Sendable {
         @usableFromInline var next: UInt64
         /// Outcomes of the sequence numbers `next - outcomes.count ..< next`.
-        @usableFromInline var outcomes: Deque<Outcome>
+        @usableFromInline var outcomes: Ring<Outcome>
         @usableFromInline var lastTime: Timestamp
 
-        @usableFromInline init(next: UInt64, outcomes: Deque<Outcome>, lastTime: Timestamp) {
+        @usableFromInline init(next: UInt64, outcomes: Ring<Outcome>, lastTime: Timestamp) {
             self.next = next
             self.outcomes = outcomes
             self.lastTime = lastTime
@@ -63,7 +61,7 @@ public struct RelayStreams<Outcome: StreamOutcome>: Sendable {
                 next - UInt64(outcomes.count) < acknowledgedBelow
                     || outcomes.count > RelayStreams.outcomesPerRelay
             {
-                outcomes.removeFirst()
+                _ = outcomes.popFirst()
             }
         }
     }
@@ -90,12 +88,21 @@ public struct RelayStreams<Outcome: StreamOutcome>: Sendable {
     /// Creates a state without any relays.
     @inlinable public init() {}
 
-    @inlinable mutating func row(of relay: RelayID) -> Int? {
-        if lastRow >= 0, relay == lastID { return lastRow }
+    @inlinable @inline(__always) mutating func row(of relay: RelayID) -> Int? {
+        lastRow >= 0 && relay == lastID ? lastRow : findRow(of: relay)
+    }
+
+    @inlinable @inline(never) mutating func findRow(of relay: RelayID) -> Int? {
         guard let row = streams[relay] else { return nil }
         lastID = relay
         lastRow = row
         return row
+    }
+
+    /// True if `verdict` is `fresh`.
+    @inlinable @inline(__always) public mutating func isFresh(_ relay: RelayID, _ sequence: UInt64) -> Bool {
+        guard let row = row(of: relay) else { return true }
+        return rows[row].next == sequence
     }
 
     /// Whether the relay's command with this sequence number was executed before.
@@ -114,7 +121,7 @@ public struct RelayStreams<Outcome: StreamOutcome>: Sendable {
     @inlinable public mutating func skip(_ relay: RelayID, to sequence: UInt64) -> Bool {
         guard let row = row(of: relay), rows[row].next < sequence else { return false }
         rows[row].next = sequence
-        rows[row].outcomes.removeAll()
+        rows[row].outcomes = Ring()
         return true
     }
 
@@ -126,16 +133,15 @@ public struct RelayStreams<Outcome: StreamOutcome>: Sendable {
         acknowledgedBelow: UInt64,
         now: Timestamp
     ) {
-        let row: Int
-        if let known = self.row(of: relay) {
-            row = known
-        } else {
-            row = rows.count
-            streams[relay] = row
-            ids.append(relay)
-            rows.append(Stream(next: sequence, outcomes: [], lastTime: now))
-        }
+        let row = self.row(of: relay) ?? addRow(for: relay, next: sequence, now: now)
         rows[row].record(outcome, acknowledgedBelow: acknowledgedBelow, now: now)
+    }
+
+    @inlinable @inline(never) mutating func addRow(for relay: RelayID, next: UInt64, now: Timestamp) -> Int {
+        streams[relay] = rows.count
+        ids.append(relay)
+        rows.append(Stream(next: next, outcomes: Ring(), lastTime: now))
+        return rows.count - 1
     }
 
     /// Whether there are relays, so that `expire` must be called.
@@ -180,7 +186,7 @@ public struct RelayStreams<Outcome: StreamOutcome>: Sendable {
             writer.writeVarint(row.next)
             writer.writeVarint(row.lastTime)
             writer.writeVarint(UInt64(row.outcomes.count))
-            for outcome in row.outcomes { outcome.encode(into: &writer) }
+            for index in 0..<row.outcomes.count { row.outcomes[index].encode(into: &writer) }
         }
         writer.writeVarint(lastLook)
     }
@@ -190,7 +196,7 @@ public struct RelayStreams<Outcome: StreamOutcome>: Sendable {
             let id = RelayID(rawValue: try reader.read())
             let next = try reader.readVarint()
             let time = try reader.readVarint()
-            var outcomes: Deque<Outcome> = []
+            var outcomes = Ring<Outcome>()
             for _ in 0..<(try reader.readCount(limit: RelayStreams.outcomesPerRelay + 1, "outcomes")) {
                 outcomes.append(try Outcome(from: &reader))
             }

@@ -43,6 +43,9 @@ public protocol SparseValue {
         if box.value.isBlank { self.box = nil }
     }
 
+    /// Unlike a comparison of `projectedValue` with nil, this does not copy the value.
+    @inlinable @inline(__always) public var isBlank: Bool { box == nil }
+
     /// The value unless it is blank. Reading one field through it is cheaper than building a blank value.
     @inlinable @inline(__always) public var projectedValue: Value? { box?.value }
 }
