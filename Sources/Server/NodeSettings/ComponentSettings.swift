@@ -39,7 +39,7 @@ extension NamespaceTable {
         NamespacePolicy(prefix: Array(prefix.utf8), deliveryClass: .bestEffort)
     }
 
-    package init(_ configuration: ClusterConfiguration) {
+    package convenience init(_ configuration: ClusterConfiguration) {
         self.init(
             NamespaceTable.ofRedisClients + configuration.namespaces.map(NamespacePolicy.init),
             limits: RoomLimits(
@@ -85,7 +85,7 @@ extension PartitionMap {
 }
 
 extension KeyedRooms {
-    package init(_ configuration: ClusterConfiguration) {
+    package convenience init(_ configuration: ClusterConfiguration) {
         self.init(
             names: Set(configuration.roomsOfNodes.map { RoomName($0) }),
             namespaces: configuration.namespaces.map { ($0.prefixBytes, $0.isKeyed) },

@@ -17,12 +17,12 @@ import Testing
             let slot = Int(random.below(1500))
             let isGrowing = step / 6000 % 2 == 0
             if let number = model[slot] {
-                #expect(name(number).bytes.withUnsafeBytes { directory.recentSlot(of: $0) } == slot)
+                #expect(name(number).bytes.withUnsafeBytes { directory.slot(of: $0) } == slot)
                 guard !isGrowing || random.chance(1, in: 4) else { continue }
                 directory.remove(slot)
                 values.remove(slot)
                 model[slot] = nil
-                #expect(name(number).bytes.withUnsafeBytes { directory.recentSlot(of: $0) } == nil)
+                #expect(name(number).bytes.withUnsafeBytes { directory.slot(of: $0) } == nil)
             } else if isGrowing {
                 directory.insert(name(step), at: slot)
                 values.insert(0, at: slot)

@@ -2,7 +2,8 @@ import Primitives
 import Rooms
 
 /// Determines which rooms are keyed: those in keyed namespaces, and those whose tables the nodes maintain themselves.
-package struct KeyedRooms: Sendable {
+/// It never changes, and is a class so that a lookup does not copy it.
+package final class KeyedRooms: Sendable {
     private let names: Set<RoomName>
     /// Nil if no namespace is keyed.
     private let index: PrefixIndex?

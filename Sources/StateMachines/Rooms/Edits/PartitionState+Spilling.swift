@@ -91,6 +91,7 @@ extension PartitionState {
 
     /// A room that needs a `FoldReplay`.
     package var incompletelyFoldedRoom: RoomName? { folds.firstIncomplete.map { roomIndex.name(of: $0) } }
+    package var hasIncompleteFolds: Bool { folds.firstIncomplete != nil }
 
     package func unfoldedOffsets(of room: RoomName) -> Range<UInt64>? {
         roomIndex[room].flatMap { folds[$0]?.unfolded }

@@ -12,8 +12,11 @@ struct MessageIndex: Sendable {
     var count: Int { only == 0 ? $several?.count ?? 0 : 1 }
 
     mutating func append(_ entry: LogIndex) {
-        if count == 0, entry != 0 { return only = entry }
-        if only != 0 { several.append(exchange(&only, with: 0)) }
+        if only != 0 {
+            several.append(exchange(&only, with: 0))
+        } else if _several.isBlank, entry != 0 {
+            return only = entry
+        }
         _several.change { $0.append(entry) }
     }
 

@@ -50,11 +50,13 @@ package struct PublishCommand: Equatable, Sendable {
         self.body = body
     }
 
+    /// Inlined, so that a command which is only made to be encoded retains nothing.
+    @inline(__always)
     package func encode(into writer: inout ByteWriter) {
         var flags: UInt8 = 0
-        if producer != nil { flags |= 1 }
+        if case .some = producer { flags |= 1 }
         if !idempotencyKey.isEmpty { flags |= 2 }
-        if terms != nil { flags |= 4 }
+        if case .some = terms { flags |= 4 }
         if author.isKnown { flags |= PublishCommand.authorFlag }
         if forward != nil { flags |= 16 }
         if changeTerms != nil { flags |= PublishCommand.changeFlag }
@@ -76,10 +78,11 @@ package struct PublishCommand: Equatable, Sendable {
         writer.writeRaw(body)
     }
 
+    @inline(__always)
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: body.count + room.count + idempotencyKey.count + 32)
+        var writer = ByteWriter()
         encode(into: &writer)
-        return writer.bytes
+        return writer.take()
     }
 
     /// Decodes a command from all of `raw`, which are the bytes of `data`. Its fields are slices of `data`.
@@ -130,9 +133,12 @@ package struct RoomEntryWriter {
     package static let commandBytesMax = 16 << 20 - 128
     /// A larger command gets an entry of its own.
     package static let largeCommandBytes = 1 << 20
+    /// A `ByteWriter` stages this much.
+    private static let shortEntryBytes = 384
     /// Readers of the log reject longer names. No room has one, but a faulty node may send one.
     private static let roomBytesMax = 1024
-    package private(set) var bytes: [UInt8] = []
+    /// Empty until the first command, which is written together with the header.
+    private var written: [UInt8] = []
     package private(set) var count = 0
     package let timestamp: Timestamp
 
@@ -162,24 +168,42 @@ package struct RoomEntryWriter {
         case newEra = 17
     }
 
-    package init(timestamp: Timestamp, capacity: Int = 512) {
+    /// - Parameter capacity: the expected size. A short entry needs none, and is allocated with its exact size.
+    package init(timestamp: Timestamp, capacity: Int = 0) {
         self.timestamp = timestamp
-        bytes.reserveCapacity(capacity)
-        bytes.write { writer in
-            writer.write(RoomEntryWriter.version)
-            writer.writeVarint(timestamp)
-        }
+        if capacity > RoomEntryWriter.shortEntryBytes { written.reserveCapacity(capacity) }
     }
 
     package var isEmpty: Bool { count == 0 }
-    package var byteCount: Int { bytes.count }
+    package var byteCount: Int { isEmpty ? bytes.count : written.count }
+
+    package var bytes: [UInt8] {
+        guard isEmpty else { return written }
+        var header: [UInt8] = []
+        header.write(writeHeader)
+        return header
+    }
+
+    private func writeHeader(into writer: inout ByteWriter) {
+        writer.write(RoomEntryWriter.version)
+        writer.writeVarint(timestamp)
+    }
+
+    /// `commands` returns how many it has written, which is at least one.
+    @inline(__always)
+    private mutating func write(_ commands: (inout ByteWriter) -> Int) {
+        var writer = ByteWriter(exchange(&written, with: []))
+        if isEmpty { writeHeader(into: &writer) }
+        count += commands(&writer)
+        written = writer.take()
+    }
 
     @inline(__always)
     private mutating func add(_ tag: Tag, _ fields: (inout ByteWriter) -> Void = { _ in }) {
-        count += 1
-        bytes.write { writer in
+        write { writer in
             writer.write(tag.rawValue)
             fields(&writer)
+            return 1
         }
     }
 
@@ -202,12 +226,33 @@ package struct RoomEntryWriter {
         acknowledgedBelow: UInt64,
         command: ArraySlice<UInt8>
     ) {
-        add(.publish) { writer in
-            writer.write(relay.rawValue)
-            writer.writeVarint(sequence)
-            writer.writeVarint(acknowledgedBelow)
-            writer.writeBytes(command)
+        _ = publish(relay: relay, first: sequence, acknowledgedBelow: acknowledgedBelow, [command], 0..<1, upTo: 0)
+    }
+
+    /// The same for some of the consecutive `commands`, which are numbered from `first`. Writes the first of `rows`,
+    /// and further ones until the entry has `limit` bytes or the next is large. Returns the rows that are left.
+    package mutating func publish(
+        relay: RelayID,
+        first: UInt64,
+        acknowledgedBelow: UInt64,
+        _ commands: [ArraySlice<UInt8>],
+        _ rows: Range<Int>,
+        upTo limit: Int
+    ) -> Range<Int> {
+        var next = rows.lowerBound
+        write { writer in
+            repeat {
+                writer.write(Tag.publish.rawValue)
+                writer.write(relay.rawValue)
+                writer.writeVarint(first + UInt64(next))
+                writer.writeVarint(acknowledgedBelow)
+                commands[next].withUnsafeBytes { writer.writeBytes($0) }
+                next += 1
+            } while next < rows.upperBound && writer.count < limit
+                && commands[next].count <= RoomEntryWriter.largeCommandBytes
+            return next - rows.lowerBound
         }
+        return next..<rows.upperBound
     }
 
     package mutating func cursors(_ updates: [CursorUpdate]) {

@@ -100,8 +100,9 @@ package struct RoomLimits: Equatable, Sendable {
     }
 }
 
-/// All namespaces and the limits that are replicated with them.
-package struct NamespaceTable: Equatable, Sendable {
+/// All namespaces and the limits that are replicated with them. It never changes, and is a class so that a lookup does
+/// not copy it.
+package final class NamespaceTable: Equatable, Sendable {
     /// Longest prefix first. The last one has the empty prefix and is the default.
     package let policies: [NamespacePolicy]
     package let limits: RoomLimits
@@ -128,12 +129,17 @@ package struct NamespaceTable: Equatable, Sendable {
     /// Same as `policy(for:).deliveryClass`, but does not copy the policy.
     package func deliveryClass(of room: RoomName) -> DeliveryClass { policies[row(of: room)].deliveryClass }
 
-    package func messageTimeToLive(in room: RoomName) -> UInt64 { policies[row(of: room)].messageTimeToLive }
+    /// What a publish needs of the room's policy.
+    package func publishing(in room: RoomName) -> (redis: RedisPublishing, isLogged: Bool, timeToLive: UInt64) {
+        let row = row(of: room)
+        return (policies[row].redisPublishing, policies[row].deliveryClass.isLogged, policies[row].messageTimeToLive)
+    }
 
     package func redisPublishing(in room: RoomName) -> RedisPublishing { policies[row(of: room)].redisPublishing }
 
     package func priority(of room: RoomName) -> RoomPriority { policies[row(of: room)].priority }
 
+    @inline(__always)
     func row(of room: RoomName) -> Int { index.longestMatch(of: room.bytes) ?? policies.count - 1 }
 
     package var hasEditableRooms: Bool { policies.contains { $0.edits != nil } }
@@ -179,19 +185,16 @@ package struct NamespaceTable: Equatable, Sendable {
         return writer.bytes
     }
 
-    /// Shares the storage of `expected` if that is what the reader has next.
-    init(from reader: inout ByteReader, expecting expected: NamespaceTable?) throws(DecodeError) {
+    /// Returns `expected` if that is what the reader has next.
+    static func read(from reader: inout ByteReader, expecting expected: NamespaceTable?) throws(DecodeError) -> NamespaceTable {
         var ahead = reader
         guard let expected, (try? ahead.readRaw(count: expected.encoded.count))?.elementsEqual(expected.encoded) == true
-        else {
-            self = try NamespaceTable(from: &reader)
-            return
-        }
+        else { return try NamespaceTable(from: &reader) }
         reader = ahead
-        self = expected
+        return expected
     }
 
-    package init(from reader: inout ByteReader) throws(DecodeError) {
+    package convenience init(from reader: inout ByteReader) throws(DecodeError) {
         let count = try reader.readCount(limit: 4096, "namespaces")
         var policies: [NamespacePolicy] = []
         for _ in 0..<count {

@@ -20,17 +20,17 @@ extension PartitionState {
         guard let slot = roomIndex[room], offset < rooms[slot].next, limit > 0 else { return .publications([]) }
         let from = max(offset, rooms[slot].first)
         let horizon = rooms[slot].horizon(at: time)
-        if let cached = tails.messages(of: slot, from: from) {
-            assert(cached.last?.offset == rooms[slot].next - 1, "the cache ends with the room's newest message")
-            var result: [Publication] = []
-            var bytes = 0
-            for publication in cached where publication.timestamp >= horizon {
-                if result.count == limit || (bytes > 0 && bytes + publication.body.count > maxBytes) { break }
-                bytes += publication.body.count
-                result.append(publication)
-            }
-            return .publications(result)
+        var result: [Publication] = []
+        var bytes = 0
+        let isCached = tails.read(slot, from..<rooms[slot].next) { publication in
+            guard publication.timestamp >= horizon else { return true }
+            guard bytes == 0 || bytes + publication.body.count <= maxBytes else { return false }
+            if result.isEmpty { result.reserveCapacity(min(limit, Int(rooms[slot].next - from), 256)) }
+            bytes += publication.body.count
+            result.append(publication)
+            return result.count < limit
         }
+        if isCached { return .publications(result) }
         let scan = LogScan(slot, of: self, from: from, horizon: horizon, limit: limit, maxBytes: maxBytes)
         return scan.map { TailRead.log($0) } ?? .publications([])
     }

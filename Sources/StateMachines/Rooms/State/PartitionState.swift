@@ -93,6 +93,9 @@ package struct PartitionState: Sendable {
     var indexing = Indexing()
     var tails: RoomTails
     package var tailBytes: Int { tails.bytes }
+    /// Always nil. A struct with an existential is passed by its address. Without one, each call of a method that is
+    /// not `mutating` would first copy all fields to the stack.
+    private var pin: (any Sendable)?
 
     package init(partition: PartitionID, tailBytesMax: Int = 4 << 20, hashSeed: UInt64 = 0) {
         self.partition = partition
@@ -110,9 +113,17 @@ package struct PartitionState: Sendable {
         /// The relay has seen the outcomes of all its commands below this sequence number.
         let acknowledgedBelow: UInt64
 
+        @inline(__always)
         func effect(in room: RoomName, _ outcome: PublishOutcome, _ publication: Publication? = nil) -> Effect {
             .published(relay: relay, sequence: sequence, room: room, outcome: outcome, publication: publication)
         }
+    }
+
+    /// A command's position in the log: its entry, and how many publishes and moved runs precede it there.
+    private struct Place {
+        let index: LogIndex
+        var publishes: UInt32 = 0
+        var movedRuns: UInt32 = 0
     }
 
     /// An effect of an applied entry.
@@ -143,12 +154,14 @@ package struct PartitionState: Sendable {
     /// then stop, because it would differ from others if it skipped the entry.
     ///
     /// - Parameter needsEffects: if false, the effects of publishes may be left out.
+    /// - Parameter mayHaveReaders: false if `hasReaders` is false for all rooms, which saves looking up their names.
     /// - Parameter hasReaders: whether a room's messages are worth caching. It has no effect on the replicated state.
     package mutating func apply(
         index: LogIndex,
         data: [UInt8],
         into effects: inout [Effect],
         needsEffects: Bool = true,
+        mayHaveReaders: Bool = true,
         hasReaders: (RoomName) -> Bool = { _ in true }
     ) throws(DecodeError) {
         // Whatever the entry contains, this can only fail on the node whose driver has gone wrong.
@@ -168,9 +181,9 @@ package struct PartitionState: Sendable {
             }
         }
         try outcome.get()
-        if canSpill { folds.loaded = nil }
-        tails.trim { [roomIndex] in hasReaders(roomIndex.name(of: $0)) }
-        tails.evictExpired { [rooms] in rooms[$0].first }
+        if canSpill, case .some = folds.loaded { folds.loaded = nil }
+        tails.trim { mayHaveReaders && hasReaders(roomIndex.name(of: $0)) }
+        tails.evictExpired { rooms[$0].first }
     }
 
     /// Marks entries without commands (no-ops, membership changes) up to `index` as applied.
@@ -193,119 +206,141 @@ package struct PartitionState: Sendable {
         let time = try reader.readVarint()
         if time < now { indexing.clocks[index] = now } else { now = time }
         if format > PartitionFormat.first { milestones.noteEntry(bytes: data.count, at: index, clock: now) }
-        var ordinal: UInt32 = 0
-        var movedRuns: UInt32 = 0
+        var place = Place(index: index)
         while !reader.isAtEnd {
             let tag = try reader.readByte()
-            switch RoomEntryWriter.Tag(rawValue: tag) {
-            case .publish:
-                let origin = Origin(
-                    relay: RelayID(rawValue: try reader.read()),
-                    sequence: try reader.readVarint(),
-                    acknowledgedBelow: try reader.readVarint()
-                )
-                let count = try reader.readCount(limit: reader.remaining, "publish command")
-                let start = reader.position
-                let bytes = try reader.readRaw(count: count)
-                if let plain = try PlainPublish(bytes), let slot = slot(accepting: plain, from: origin) {
-                    let body = data[(reader.position - plain.bodyLength)..<reader.position]
-                    let publication = append(body: body, to: slot, index: index, ordinal: ordinal)
-                    let outcome = PublishOutcome.appended(
-                        Position(epoch: rooms[slot].epoch, offset: publication.offset)
-                    )
-                    record(outcome, from: origin)
-                    if needsEffects {
-                        effects.append(origin.effect(in: roomIndex.name(of: slot), outcome, publication))
-                    } else {
-                        roomsTouched += 1
-                    }
-                    ordinal += 1
-                    continue
-                }
-                if RoomPart.isEncoded(in: bytes) {
-                    let part = try RoomPart(decoding: bytes, of: data[start..<(start + count)])
-                    applyPart(part, from: origin, index: index, ordinal: movedRuns, into: &effects)
-                    if !part.publications.isEmpty { movedRuns += 1 }
-                    continue
-                }
-                if OutboxStamp.isEncoded(in: bytes) {
-                    let command = try StampedCommand(decoding: bytes, of: data[start..<(start + count)])
-                    applyStamped(command, from: origin, index: index, ordinal: &ordinal, into: &effects)
-                    continue
-                }
-                if RoomOperation.isEncoded(in: bytes) {
-                    let operation = try RoomOperation(decoding: bytes)
-                    applyOperation(operation, from: origin, index: index, ordinal: &ordinal, into: &effects)
-                    continue
-                }
-                let command = try PublishCommand(decoding: bytes, of: data[start..<(start + count)])
-                applyPublish(command, from: origin, index: index, ordinal: ordinal, into: &effects)
-                ordinal += 1
-            case .release:
-                applyRelease(try Release(from: &reader, of: data), index: index, ordinal: ordinal, into: &effects)
-                ordinal += 1
-            case .change:
-                applyChange(try PublishCommand(from: &reader, of: data), index: index, ordinal: ordinal, into: &effects)
-                ordinal += 1
-            case .cursors, .detailedCursors:
-                let hasDetails = tag == RoomEntryWriter.Tag.detailedCursors.rawValue
-                if hasDetails { adopt(PartitionFormat.identity) }
-                let updates = try [CursorUpdate](from: &reader, hasDetails: hasDetails)
-                effects.append(.cursorsMoved(updates.count { applyCursor($0) }))
-            case .configure:
-                let seed = try reader.read(UInt64.self)
-                if epochSeed == 0 { epochSeed = seed }
-                let table = try NamespaceTable(from: &reader, expecting: expectedNamespaces)
-                eras.noteChange(from: namespaces, to: table)
-                (namespaces, policies) = (table, [:])
-                if table.hasEditableRooms { adopt(PartitionFormat.edit) }
-                roomsTouched += rooms.count
-                for slot in rooms.occupied {
-                    setPolicy(sharedPolicy(for: roomIndex.name(of: slot)), of: slot)
-                    // The next housekeeping removes what the new rules no longer retain.
-                    expiries.set(slot, to: 0)
-                }
-            case .housekeeping:
-                while let due = expiries.first, due.key <= now { expire(due.slot) }
-                finishExpiry()
-            case .expire: try applyExpire(&reader)
-            case .recover:
-                beginEpochs(try reader.read(UInt64.self))
-            case .adopt:
-                let format = try reader.readByte()
-                guard format <= PartitionFormat.newest else {
-                    throw .unknown(field: "partition format", value: UInt64(format))
-                }
-                adopt(format)
-            case .end:
-                try applyDeletion(&reader, into: &effects)
-            case .newEra:
-                adopt(PartitionFormat.idempotency)
-                eras.advanceChannels()
-                effects.append(.roomsDeleted(0))
-            case .move:
-                let (end, clock, rooms) = try MovedRoom.readMove(&reader, of: data)
-                let upTo = copy.mode == .following ? copy.map.endOfCommands(below: end) : end
-                milestones.noteMove(at: index, clock: now)
-                for room in rooms {
-                    applyMove(room, to: index, ordinal: movedRuns, upTo: upTo, clock: clock)
-                    movedRuns += UInt32(room.runs.count)
-                }
-                folds.noteSweep(upTo: FoldedRooms.LogStart(index: upTo, clock: clock))
-                dropBelowFloor()
-                effects.append(.moved(upTo: upTo))
-            case .rewritten:
-                let number = try reader.readVarint()
-                let floor = logFloor
-                erasures.noteRewritten(number, at: index, floor: floor)
-            case .spill: apply(try SpillRecord(from: &reader, in: index), at: index)
-            case .load: folds.loaded = try LoadedMessage(from: &reader)
-            case .idempotencyLimit:
-                adopt(PartitionFormat.idempotency)
-                idempotencyLimit = try reader.readCount(limit: .max, "idempotency limit")
-            case nil:
-                throw .unknown(field: "command", value: UInt64(tag))
+            guard tag == RoomEntryWriter.Tag.publish.rawValue else {
+                try applyOwnCommand(tag, from: &reader, of: data, at: &place, into: &effects)
+                continue
             }
+            let origin = Origin(
+                relay: RelayID(rawValue: try reader.read()),
+                sequence: try reader.readVarint(),
+                acknowledgedBelow: try reader.readVarint()
+            )
+            let count = try reader.readCount(limit: reader.remaining, "publish command")
+            let bytes = try reader.readRaw(count: count)
+            let end = reader.position
+            guard let plain = try PlainPublish(bytes), let slot = slot(accepting: plain, from: origin) else {
+                try applyRelayed(bytes, of: data[(end - count)..<end], from: origin, at: &place, into: &effects)
+                continue
+            }
+            let body = data[(end - plain.bodyLength)..<end]
+            let position = append(body: body, to: slot, index: index, ordinal: place.publishes)
+            place.publishes += 1
+            record(.appended(position), from: origin)
+            guard needsEffects else {
+                roomsTouched += 1
+                continue
+            }
+            let nameStart = raw.baseAddress.unsafelyUnwrapped.distance(to: plain.room.baseAddress.unsafelyUnwrapped)
+            let room = RoomName(data[nameStart..<(nameStart + plain.room.count)])
+            let publication = Publication(offset: position.offset, timestamp: now, body: body)
+            effects.append(origin.effect(in: room, .appended(position), publication))
+        }
+    }
+
+    /// Applies a relay's command that needs more than an append.
+    @inline(never)
+    private mutating func applyRelayed(
+        _ bytes: UnsafeRawBufferPointer,
+        of data: ArraySlice<UInt8>,
+        from origin: Origin,
+        at place: inout Place,
+        into effects: inout [Effect]
+    ) throws(DecodeError) {
+        let index = place.index
+        if RoomPart.isEncoded(in: bytes) {
+            let part = try RoomPart(decoding: bytes, of: data)
+            applyPart(part, from: origin, index: index, ordinal: place.movedRuns, into: &effects)
+            if !part.publications.isEmpty { place.movedRuns += 1 }
+        } else if OutboxStamp.isEncoded(in: bytes) {
+            let command = try StampedCommand(decoding: bytes, of: data)
+            applyStamped(command, from: origin, index: index, ordinal: &place.publishes, into: &effects)
+        } else if RoomOperation.isEncoded(in: bytes) {
+            let operation = try RoomOperation(decoding: bytes)
+            applyOperation(operation, from: origin, index: index, ordinal: &place.publishes, into: &effects)
+        } else {
+            let command = try PublishCommand(decoding: bytes, of: data)
+            applyPublish(command, from: origin, index: index, ordinal: place.publishes, into: &effects)
+            place.publishes += 1
+        }
+    }
+
+    /// Applies a command that an owner has written itself.
+    @inline(never)
+    private mutating func applyOwnCommand(
+        _ tag: UInt8,
+        from reader: inout ByteReader,
+        of data: [UInt8],
+        at place: inout Place,
+        into effects: inout [Effect]
+    ) throws(DecodeError) {
+        switch RoomEntryWriter.Tag(rawValue: tag) {
+        case .release:
+            applyRelease(try Release(from: &reader, of: data), index: place.index, ordinal: place.publishes, into: &effects)
+            place.publishes += 1
+        case .change:
+            applyChange(try PublishCommand(from: &reader, of: data), index: place.index, ordinal: place.publishes, into: &effects)
+            place.publishes += 1
+        case .cursors, .detailedCursors:
+            let hasDetails = tag == RoomEntryWriter.Tag.detailedCursors.rawValue
+            if hasDetails { adopt(PartitionFormat.identity) }
+            let updates = try [CursorUpdate](from: &reader, hasDetails: hasDetails)
+            effects.append(.cursorsMoved(updates.count { applyCursor($0) }))
+        case .configure:
+            let seed = try reader.read(UInt64.self)
+            if epochSeed == 0 { epochSeed = seed }
+            let table = try NamespaceTable.read(from: &reader, expecting: expectedNamespaces)
+            eras.noteChange(from: namespaces, to: table)
+            (namespaces, policies) = (table, [:])
+            if table.hasEditableRooms { adopt(PartitionFormat.edit) }
+            roomsTouched += rooms.count
+            for slot in rooms.occupied {
+                setPolicy(sharedPolicy(for: roomIndex.name(of: slot)), of: slot)
+                // The next housekeeping removes what the new rules no longer retain.
+                expiries.set(slot, to: 0)
+            }
+        case .housekeeping:
+            while let due = expiries.first, due.key <= now { expire(due.slot) }
+            finishExpiry()
+        case .expire: try applyExpire(&reader)
+        case .recover:
+            beginEpochs(try reader.read(UInt64.self))
+        case .adopt:
+            let format = try reader.readByte()
+            guard format <= PartitionFormat.newest else {
+                throw .unknown(field: "partition format", value: UInt64(format))
+            }
+            adopt(format)
+        case .end:
+            try applyDeletion(&reader, into: &effects)
+        case .newEra:
+            adopt(PartitionFormat.idempotency)
+            eras.advanceChannels()
+            effects.append(.roomsDeleted(0))
+        case .move:
+            let (end, clock, rooms) = try MovedRoom.readMove(&reader, of: data)
+            let upTo = copy.mode == .following ? copy.map.endOfCommands(below: end) : end
+            milestones.noteMove(at: place.index, clock: now)
+            for room in rooms {
+                applyMove(room, to: place.index, ordinal: place.movedRuns, upTo: upTo, clock: clock)
+                place.movedRuns += UInt32(room.runs.count)
+            }
+            folds.noteSweep(upTo: FoldedRooms.LogStart(index: upTo, clock: clock))
+            dropBelowFloor()
+            effects.append(.moved(upTo: upTo))
+        case .rewritten:
+            let number = try reader.readVarint()
+            let floor = logFloor
+            erasures.noteRewritten(number, at: place.index, floor: floor)
+        case .spill: apply(try SpillRecord(from: &reader, in: place.index), at: place.index)
+        case .load: folds.loaded = try LoadedMessage(from: &reader)
+        case .idempotencyLimit:
+            adopt(PartitionFormat.idempotency)
+            idempotencyLimit = try reader.readCount(limit: .max, "idempotency limit")
+        case .publish, nil:
+            throw .unknown(field: "command", value: UInt64(tag))
         }
     }
 
@@ -352,10 +387,10 @@ package struct PartitionState: Sendable {
     }
 
     /// Returns the room's slot if the message only has to be appended. Otherwise `applyPublish` decides.
+    @inline(__always)
     private mutating func slot(accepting publish: PlainPublish, from origin: Origin) -> Int? {
-        guard format >= PartitionFormat.identity, let slot = roomIndex.recentSlot(of: publish.room),
-            case nil = rooms[slot].stream, case nil = rooms[slot].policy.edits,
-            case .fresh = relays.verdict(origin.relay, origin.sequence)
+        guard format >= PartitionFormat.identity, let slot = roomIndex.slot(of: publish.room),
+            rooms[slot].takesPlainPublishes, relays.isFresh(origin.relay, origin.sequence)
         else { return nil }
         relays.resumeLooks(now: now)
         return slot
@@ -450,7 +485,7 @@ package struct PartitionState: Sendable {
 
     /// Returns the slot of `name`, and creates the room if necessary. Returns nil if there are too many rooms.
     mutating func room(_ name: RoomName, by author: Author = .unknown) -> Int? {
-        if let slot = name.bytes.withUnsafeBytes({ roomIndex.recentSlot(of: $0) }) { return slot }
+        if let slot = roomIndex[name] { return slot }
         guard refusalOfRoom(by: author) == nil else { return nil }
         let era = eras.begin(name, namespaces)
         var room = Room(name: name, epoch: epoch(of: name, in: era), policy: sharedPolicy(for: name))
@@ -496,7 +531,8 @@ package struct PartitionState: Sendable {
                 in: slot
             )
         }
-        return append(body: command.body, to: slot, index: index, ordinal: ordinal, due: due)
+        let position = append(body: command.body, to: slot, index: index, ordinal: ordinal, due: due)
+        return Publication(offset: position.offset, timestamp: now, body: command.body)
     }
 
     /// - Parameter due: when the record of the message's producer or idempotency key expires.
@@ -506,27 +542,20 @@ package struct PartitionState: Sendable {
         index: LogIndex,
         ordinal: UInt32,
         due: Timestamp = .max
-    ) -> Publication {
+    ) -> Position {
         if MessageBody.hasOrigin(body) { noteOrigin(of: body, in: slot) }
-        let before = rooms[slot].anchors.first
-        let retained = rooms[slot].retainedBytes
-        let publication = Publication(offset: rooms[slot].next, timestamp: now, body: body)
-        let isTimed = format > PartitionFormat.first
-        rooms[slot].append(bodyLength: body.count, index: index, ordinal: ordinal, now: now, isTimed: isTimed)
+        let (now, isTimed) = (now, format > PartitionFormat.first)
+        let room = rooms[slot].append(bodyLength: body.count, index: index, ordinal: ordinal, now: now, isTimed: isTimed)
+        let publication = Publication(offset: room.position.offset, timestamp: now, body: body)
         tails.append(publication, to: slot)
-        if case .some = rooms[slot].policy.edits { fold(publication, in: slot) }
-        let added = body.count + rooms[slot].overheadPerMessage
-        noteRetained(slot, before: retained, added: added)
-        if rooms[slot].anchors.first != before { noteLogStart(slot) }
-        if rooms[slot].isEmpty { vacancies.set(slot, to: now) } else { vacancies.remove(slot) }
-        var due = due
-        let retention = rooms[slot].policy.retentionMilliseconds
-        if retention > 0 { due = min(due, now.later(by: retention)) }
-        // Once a consumer's backlog reaches its limit, its oldest messages are subject to retention again.
-        if rooms[slot].isHeld { due = min(due, rooms[slot].nextTrim) }
+        if room.isEditable { fold(publication, in: slot) }
+        noteRetained(growth: room.growth, added: room.addedBytes)
+        if room.hasNewLogStart { noteLogStart(slot) }
+        if room.isEmpty { vacancies.set(slot, to: now) } else { vacancies.remove(slot) }
+        let due = min(due, room.due)
         // Keep an earlier due time: `expire` then finds out what is due next.
-        if due < expiries.key(of: slot) ?? .max { expiries.set(slot, to: due) }
-        return publication
+        if due < .max, due < expiries.key(of: slot) ?? .max { expiries.set(slot, to: due) }
+        return room.position
     }
 
     mutating func noteLogStart(_ slot: Int) {
@@ -535,9 +564,12 @@ package struct PartitionState: Sendable {
 
     /// Updates the sizes after messages were dropped or one of `added` bytes was appended.
     mutating func noteRetained(_ slot: Int, before: Int, added: Int = 0) {
-        let after = rooms[slot].retainedBytes
-        retainedBytes += after - before
-        forgottenBytes += max(0, before + added - after)
+        noteRetained(growth: rooms[slot].retainedBytes - before, added: added)
+    }
+
+    private mutating func noteRetained(growth: Int, added: Int) {
+        retainedBytes += growth
+        forgottenBytes += max(0, added - growth)
     }
 
     mutating func beginEpochs(_ seed: UInt64, isPromotion: Bool = false) {

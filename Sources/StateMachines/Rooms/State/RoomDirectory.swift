@@ -46,9 +46,6 @@ struct RoomDirectory: Sendable {
     private var pages = GroupedArray<Page>()
     /// A hash table with linear probing, at most three quarters full. Its size is a power of two.
     private var buckets = [Bucket](repeating: Bucket(), count: RoomDirectory.bucketsMin)
-    /// The slots of recently used rooms, by a much cheaper hash. Names collide and slots are reused, so every hint has
-    /// to be checked.
-    private var hints = SIMD16<Int32>(repeating: -1)
     private(set) var count = 0
     private let hashSeed: UInt64
 
@@ -58,16 +55,13 @@ struct RoomDirectory: Sendable {
     /// The result shares its storage with a few other names.
     func name(of slot: Int) -> RoomName { pages.read(slot / Page.slots) { $0.name(at: slot % Page.slots) } }
 
-    subscript(name: RoomName) -> Int? { name.bytes.withUnsafeBytes { find($0) } }
+    subscript(name: RoomName) -> Int? { name.bytes.withUnsafeBytes { slot(of: $0) } }
 
-    /// Same as the subscript, but faster for a room that was looked up in this way shortly before.
     @inline(__always)
-    mutating func recentSlot(of name: UnsafeRawBufferPointer) -> Int? {
-        let row = RoomDirectory.hintRow(of: name)
-        if hints[row] >= 0, has(name, at: Int(hints[row])) { return Int(hints[row]) }
-        guard let slot = find(name) else { return nil }
-        hints[row] = Int32(slot)
-        return slot
+    func slot(of name: UnsafeRawBufferPointer) -> Int? {
+        let hash = self.hash(of: name)
+        let bucket = buckets[probe(from: hash) { $0.hash == hash && has(name, at: Int($0.slot)) }]
+        return bucket.isEmpty ? nil : Int(bucket.slot)
     }
 
     mutating func insert(_ name: RoomName, at slot: Int) {
@@ -94,7 +88,6 @@ struct RoomDirectory: Sendable {
         }
         buckets[hole] = Bucket()
         pages.change(slot / Page.slots) { $0.setName(at: slot % Page.slots, to: []) }
-        hints.replace(with: -1, where: hints .== Int32(slot))
         count -= 1
         if 8 * count < buckets.count, buckets.count > RoomDirectory.bucketsMin { resize(to: buckets.count / 2) }
     }
@@ -104,12 +97,6 @@ struct RoomDirectory: Sendable {
     @inline(__always)
     private func has(_ name: UnsafeRawBufferPointer, at slot: Int) -> Bool {
         pages.read(slot / Page.slots) { $0.has(name, at: slot % Page.slots) }
-    }
-
-    private func find(_ name: UnsafeRawBufferPointer) -> Int? {
-        let hash = self.hash(of: name)
-        let bucket = buckets[probe(from: hash) { $0.hash == hash && has(name, at: Int($0.slot)) }]
-        return bucket.isEmpty ? nil : Int(bucket.slot)
     }
 
     /// Returns the first bucket on the hash's path that is empty or matches.
@@ -130,12 +117,7 @@ struct RoomDirectory: Sendable {
         for bucket in old where !bucket.isEmpty { add(bucket) }
     }
 
-    private func hash(of name: UnsafeRawBufferPointer) -> UInt32 { SplitMix64.hash(name, seed: hashSeed) }
-
-    /// Names usually differ at their ends.
-    private static func hintRow(of name: UnsafeRawBufferPointer) -> Int {
-        var ending: UInt64 = 0
-        for index in max(0, name.count - 8)..<name.count { ending = ending << 8 | UInt64(name[index]) }
-        return Int((ending &* 0x9e37_79b9_7f4a_7c15) >> 60)
+    private func hash(of name: UnsafeRawBufferPointer) -> UInt32 {
+        UInt32(truncatingIfNeeded: QuickHash.hash(name, seed: hashSeed))
     }
 }

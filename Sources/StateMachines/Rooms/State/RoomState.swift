@@ -74,7 +74,13 @@ extension PartitionState {
 
         /// Whether only subscribers would notice if the room were deleted.
         @inline(__always) var isEmpty: Bool {
-            first == next && producers.isEmpty && !hasTable && stream?.keepsRoom != true
+            first == next && !hasTable && (_extras.isBlank || producers.isEmpty && stream?.keepsRoom != true)
+        }
+
+        /// Whether a publish without options only has to be appended.
+        @inline(__always) var takesPlainPublishes: Bool {
+            guard case nil = policy.edits else { return false }
+            return _extras.isBlank || stream == nil
         }
 
         var streamExpiry: Timestamp { stream?.nextExpiry(next: next, hasMessages: first < next) ?? .max }
@@ -161,17 +167,31 @@ extension PartitionState {
             return oldest.later(by: policy.retentionMilliseconds)
         }
 
+        /// What the partition has to note after a room has got a message.
+        struct Appended {
+            var position: Position
+            /// By how much `retainedBytes` has changed, and how much of that is the message itself.
+            var growth: Int
+            var addedBytes: Int
+            var hasNewLogStart: Bool
+            var isEmpty: Bool
+            var isEditable: Bool
+            /// When the message makes something expire at the latest, or `.max` for never.
+            var due: Timestamp
+        }
+
         /// Appends a message. If `isTimed` is true, runs also cover a limited time, so that expired messages can be
         /// separated from others.
+        @inline(__always)
         mutating func append(
             bodyLength: Int,
             index: LogIndex,
             ordinal: UInt32,
             now: Timestamp,
             isTimed: Bool
-        ) {
-            let offset = next
-            if beginsRun(offset, now, after: anchors.last, isTimed: isTimed) || anchors.last?.isMoved == true {
+        ) -> Appended {
+            let (offset, retained, start, last) = (next, retainedBytes, anchors.first?.offset, anchors.last)
+            if beginsRun(offset, now, after: last, isTimed: isTimed) || last?.isMoved == true {
                 anchors.append(
                     Anchor(offset: offset, timestamp: now, bytesBefore: bytes, index: index, ordinal: ordinal)
                 )
@@ -181,6 +201,18 @@ extension PartitionState {
             bytes += UInt64(bodyLength)
             lastTime = now
             trim(now: now)
+            let retention = policy.retentionMilliseconds
+            let expiry = retention > 0 ? now.later(by: retention) : .max
+            return Appended(
+                position: Position(epoch: epoch, offset: offset),
+                growth: retainedBytes - retained,
+                addedBytes: bodyLength + overheadPerMessage,
+                hasNewLogStart: anchors.first?.offset != start,
+                isEmpty: isEmpty,
+                isEditable: policy.edits != nil,
+                // Once a consumer's backlog reaches its limit, its oldest messages are subject to retention again.
+                due: isHeld ? min(expiry, nextTrim) : expiry
+            )
         }
 
         /// Appends messages that already have offsets and timestamps, and are stored in the log like a moved run.
@@ -272,7 +304,7 @@ extension PartitionState {
         }
 
         /// Whether a cursor may keep messages beyond retention. Only its own consumer reads those.
-        @inline(__always) var isHeld: Bool { $extras?.cursors.hasHolders ?? false }
+        @inline(__always) var isHeld: Bool { !_extras.isBlank && cursors.hasHolders }
 
         /// The first offset that a cursor holds within its backlog limit, or `next`.
         private var firstHeld: UInt64 {

@@ -24,10 +24,12 @@ struct SlotQueue: Sendable {
     /// The slot with the smallest key.
     var first: (slot: Int, key: UInt64)? { heap.count == 0 ? nil : (Int(heap[0].slot), heap[0].key) }
 
-    func key(of slot: Int) -> UInt64? {
-        guard slot < positions.count, positions[slot] >= 0 else { return nil }
-        return heap[Int(positions[slot])].key
+    @inline(__always) private func position(of slot: Int) -> Int? {
+        let position = slot < positions.count ? positions[slot] : -1
+        return position < 0 ? nil : Int(position)
     }
+
+    @inline(__always) func key(of slot: Int) -> UInt64? { position(of: slot).map { heap[$0].key } }
 
     /// - Parameter rank: ignored if the slot is already in the queue.
     mutating func set(_ slot: Int, to key: UInt64, rank: UInt32 = 0) {
@@ -44,9 +46,11 @@ struct SlotQueue: Sendable {
         }
     }
 
-    mutating func remove(_ slot: Int) {
-        guard slot < positions.count, positions[slot] >= 0 else { return }
-        let position = Int(positions[slot])
+    @inline(__always) mutating func remove(_ slot: Int) {
+        if let position = position(of: slot) { remove(slot, at: position) }
+    }
+
+    private mutating func remove(_ slot: Int, at position: Int) {
         positions[slot] = -1
         let last = heap.removeLast()
         guard position < heap.count else { return }
