@@ -149,7 +149,7 @@ final class ShardContext {
         counters.messagesShed += 1
     }
 
-    func post(_ message: ShardMessage, to shard: Int) {
+    func post(_ message: consuming ShardMessage, to shard: Int) {
         if shard == settings.shard {
             agenda.post(message)
         } else {
@@ -161,7 +161,10 @@ final class ShardContext {
         for shard in 0..<settings.shards { post(message, to: shard) }
     }
 
-    func notify(_ message: HubMessage, to hub: Int) { post(.hub(message), to: hub) }
+    func notify(_ message: consuming HubMessage, to hub: Int) { post(.hub(message), to: hub) }
+
+    /// True if calling the hub now has the same effect as `notify`: it is this shard's, and no message waits for it.
+    func mayCall(hub: Int) -> Bool { hub == settings.shard && !agenda.hasMessages && !absence.isBehind }
 
     /// Answers a request of the RESP server.
     func answer(_ token: RequestToken, _ result: Result<KeyOutcome, RequestError>, to hub: Int) {

@@ -236,16 +236,8 @@ package final class Hub {
         switch message {
         case .publications(let room, let epoch, let publications):
             delivery.deliver(publications, in: room, epoch: epoch)
-        case .published(let token, let result) where token.session == .node:
-            router.partStored(number: token.command, result: result)
-        case .published(let token, let result):
-            outcomes.count(result)
-            context.emit(.published(token, result))
-        case .received(let token, let result) where token.session == .node:
-            ownPublishReplies.append((token.command, result))
-        case .received(let token, let result):
-            outcomes.count(result)
-            context.emit(.received(token, result))
+        case .published(let token, let result): notePublished(token, result)
+        case .received(let token, let result): noteReceived(token, result)
         case .keys(let token, let result) where token.session == .node: ownKeyReplies.append((token.command, result))
         case .keys(let token, let result):
             outcomes.count(result)
@@ -282,6 +274,22 @@ package final class Hub {
         case .presenceListed(let serial, let members): presence.receive(roster: members, serial: serial)
         case .presenceAnswered(let token, let result): context.emit(.presenceAnswered(token, result))
         }
+    }
+
+    /// Same as `receive(.published)`.
+    @inline(__always)
+    package func notePublished(_ token: RequestToken, _ result: Result<PublishOutcome, RequestError>) {
+        guard token.session != .node else { return router.partStored(number: token.command, result: result) }
+        outcomes.count(result)
+        context.emit(.published(token, result))
+    }
+
+    /// Same as `receive(.received)`.
+    @inline(__always)
+    package func noteReceived(_ token: RequestToken, _ result: Result<Int, RequestError>) {
+        guard token.session != .node else { return ownPublishReplies.append((token.command, result)) }
+        outcomes.count(result)
+        context.emit(.received(token, result))
     }
 
     private func fetched(_ result: Result<FetchReply, RequestError>, of room: RoomName, number: UInt64) {
@@ -443,13 +451,14 @@ package final class Hub {
         author: Author = .unknown
     ) {
         observer?.willPublish(body, to: room, token, isAnswered: true)
-        let policy = policy(for: room)
-        guard policy.deliveryClass.isLogged else { return announce(token, room, policy.addingTimeToLive(to: body)) }
+        let rules = context.settings.namespaces.publishing(in: room)
+        let body = rules.timeToLive > 0 ? policy(for: room).addingTimeToLive(to: body) : body
+        guard rules.isLogged else { return announce(token, room, body) }
         let command = PublishCommand(
             room: room,
             producer: producer,
             idempotencyKey: idempotencyKey,
-            body: policy.addingTimeToLive(to: body),
+            body: body,
             author: author
         )
         send(command.encoded(), to: room, token)
@@ -472,24 +481,21 @@ package final class Hub {
         let room = message.room
         observer?.willPublish(message.body, to: room, token, isAnswered: true)
         if let writeRefusal { return context.emit(.received(token, .failure(writeRefusal))) }
-        let publishing = context.settings.namespaces.redisPublishing(in: room)
-        guard publishing != .announce else {
+        let rules = context.settings.namespaces.publishing(in: room)
+        guard rules.isLogged else {
             let partition = context.partition(of: room)
-            let body = policy(for: room).addingTimeToLive(to: message.body)
-            router.send(
-                .announceCounted(hub: context.settings.shard, token, partition, room, body: body),
-                to: partition
-            )
-            return
+            let body = rules.timeToLive > 0 ? policy(for: room).addingTimeToLive(to: message.body) : message.body
+            let request = RoomRequest.announceCounted(hub: context.settings.shard, token, partition, room, body: body)
+            return router.send(request, to: partition)
         }
         guard !context.settings.keyedRooms.contains(room) else {
             return context.emit(.received(token, .failure(.keyed)))
         }
         var message = message
-        if context.settings.namespaces.messageTimeToLive(in: room) > 0 {
+        if rules.timeToLive > 0 {
             message = PlainMessage(room: room, body: policy(for: room).addingTimeToLive(to: message.body))
         }
-        if publishing == .offer, router.hasPlainChannels {
+        if rules.redis == .offer, router.hasPlainChannels {
             return offer(token, .publish, room: room, body: message.body)
         }
         send(message.command, to: room, token, isCounted: true)
@@ -512,22 +518,24 @@ package final class Hub {
     }
 
     /// Sends a command to the log of the room's partition.
-    private func send(_ command: [UInt8], to room: RoomName, _ token: RequestToken, isCounted: Bool = false) {
-        var command = command
-        if let wanted = stamping, wanted.token == token {
-            command = wanted.stamp.encoded(before: command)
-            stamping = nil
-        }
+    private func send(_ command: consuming [UInt8], to room: RoomName, _ token: RequestToken, isCounted: Bool = false) {
+        if stamping?.token == token, let stamp = stamping.take()?.stamp { command = stamp.encoded(before: command) }
         send(command, toPartition: context.partition(of: room), token, isCounted: isCounted)
     }
 
-    private func send(_ command: [UInt8], toPartition partition: PartitionID, _ token: RequestToken, isCounted: Bool) {
+    @inline(__always)
+    private func send(
+        _ command: consuming [UInt8],
+        toPartition partition: PartitionID,
+        _ token: RequestToken,
+        isCounted: Bool
+    ) {
         uncounted = InFlight.Amount(commands: uncounted.commands + 1, bytes: uncounted.bytes + command.count)
         let request = RoomRequest.publish(
             hub: context.settings.shard,
             token,
             partition,
-            command: command[...],
+            command: (consume command)[...],
             deadline: context.requestDeadline,
             isCounted: isCounted
         )

@@ -25,16 +25,18 @@ final class RequestRouter {
 
     // MARK: Requests
 
-    func send(_ request: RoomRequest, to partition: PartitionID) {
-        guard takeover == nil else { return sendDuringTakeover(request, to: partition) }
+    @inline(__always)
+    func send(_ request: consuming RoomRequest, to partition: PartitionID) {
+        guard case nil = takeover else { return sendDuringTakeover(request, to: partition) }
         sendToRelay(request, of: partition)
     }
 
+    @inline(never)
     private func sendDuringTakeover(_ request: RoomRequest, to partition: PartitionID) {
         if let step = takeover?.dispatch(request, to: partition, until: context.requestDeadline) { perform(step) }
     }
 
-    private func sendToRelay(_ request: RoomRequest, of partition: PartitionID) {
+    private func sendToRelay(_ request: consuming RoomRequest, of partition: PartitionID) {
         relayRequests.append((context.settings.map.shard(of: partition), request))
     }
 

@@ -35,7 +35,7 @@ final class FoldKeeper {
     var writes = FoldWrites()
     /// Safe as `unowned`: the `RoomOwner` holds this object, and pending reads and jobs retain the `Replica`, which
     /// holds the `RoomOwner`.
-    private unowned let owner: RoomOwner
+    private unowned(unsafe) let owner: RoomOwner
     private let context: ShardContext
     private let evicting = PacedTask(.timers)
     /// True once this owner has written the command that raises the partition to the format that allows spilling.
@@ -61,6 +61,16 @@ final class FoldKeeper {
         return context.disk != .full && (excess > 0 || owner.withState { $0.incompletelyFoldedRoom } != nil)
     }
 
+    var isSpilling: Bool { writes.isSpilling }
+
+    /// True if `advance` has nothing to do.
+    private var isIdle: Bool {
+        guard case .idle = replaying, case nil = urgent, writes.isEmpty else { return false }
+        return owner.withState { [limit = context.settings.foldedBytesPerPartition] in
+            $0.canSpill ? $0.residentFoldedBytes <= limit && !$0.hasIncompleteFolds : !$0.mayHaveChanges
+        }
+    }
+
     /// Makes this room the next one to be replayed. A replay that is under way finishes first.
     func replayNext(_ room: RoomName) { urgent = room.compacted() }
 
@@ -73,7 +83,7 @@ final class FoldKeeper {
 
     /// Call it at every tick, and when entries were applied.
     func advance() {
-        guard owner.acceptsWrites else { return }
+        guard owner.acceptsWrites, !isIdle else { return }
         writes.noteApplied(owner.withState { $0.applied })
         if awaitsFormat, !exchange(&hasRequestedSpillFormat, with: true) {
             owner.gather { $0.adopt(format: PartitionFormat.spill) }

@@ -39,6 +39,7 @@ struct FoldWrites {
     private var loads: Set<ChangedMessage> = []
     private var replays = 0
 
+    var isEmpty: Bool { writes.isEmpty }
     var isSpilling: Bool { !spills.isEmpty }
     var isReplaying: Bool { replays > 0 }
     /// The partition's number of erasures when the oldest write in flight was added. Nil if nothing is in flight.

@@ -78,7 +78,9 @@ struct FrequentNames {
         guard name.count <= FrequentNames.nameBytesMax else { return }
         var least = 0
         for index in rows.indices {
-            if rows[index].partition == partition, rows[index].name.elementsEqual(name) {
+            if rows[index].partition == partition, rows[index].name.count == name.count,
+                rows[index].name.elementsEqual(name)
+            {
                 rows[index].count += Double(weight)
                 return
             }
@@ -88,7 +90,9 @@ struct FrequentNames {
             rows.append(Row(name: Array(name), partition: partition, count: Double(weight), error: 0))
         } else {
             let error = rows[least].count
-            rows[least] = Row(name: Array(name), partition: partition, count: error + Double(weight), error: error)
+            // With many names, nearly every one replaces another, whose array it takes over.
+            rows[least].name.replaceSubrange(rows[least].name.indices, with: name)
+            (rows[least].partition, rows[least].count, rows[least].error) = (partition, error + Double(weight), error)
         }
     }
 
@@ -127,6 +131,7 @@ struct BusyNames {
     init(seed: UInt64) { random = Xoshiro256(seed: seed) }
 
     /// Counts a publish if it is drawn as a sample.
+    @inline(__always)
     mutating func sample(_ room: RoomName, _ partition: PartitionID) {
         guard random.next() % UInt64(BusyNames.publishSampling) == 0 else { return }
         names.count(room.bytes, partition, weight: BusyNames.publishSampling)

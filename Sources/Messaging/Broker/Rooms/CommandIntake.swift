@@ -42,7 +42,7 @@ final class CommandIntake {
 
     /// Safe as `unowned`: the `RoomOwner` holds this object, and a pending read retains the `Replica`, which holds the
     /// `RoomOwner`.
-    private unowned let owner: RoomOwner
+    private unowned(unsafe) let owner: RoomOwner
     private let context: ShardContext
     /// One queue for each relay that has waiting commands. No queue is empty.
     private var queues: [Deque<Waiting>] = []
@@ -57,19 +57,20 @@ final class CommandIntake {
 
     /// Adds a relay's commands to the owner's next entries, or queues those that have to wait.
     func take(_ message: PublishStream) {
+        let (mayRepeatErased, mayNeedLoading) = owner.withState {
+            ($0.erasures.count > 0 && $0.outboxReceiptCount > 0, $0.mayNeedLoading)
+        }
+        let pressure = owner.memoryPressure
+        let mayWait = !queues.isEmpty || owner.folds.isSpilling || mayNeedLoading
+        guard mayRepeatErased || pressure > .normal else { return admit(message, mayWait: mayWait) }
         var message = message
-        // A PostgreSQL outbox may resend a row that was already published, and whose message has been erased since.
-        // Strip the content from such repeats, so that the erased message does not return to the log.
-        owner.withState { state in
-            guard state.erasures.count > 0, state.outboxReceiptCount > 0 else { return }
-            for index in message.commands.indices {
-                message.commands[index] = state.withoutRepeatedContent(message.commands[index])
-            }
-        }
-        refuseGrowth(in: &message)
-        guard !queues.isEmpty || owner.folds.writes.isSpilling || owner.withState({ $0.mayNeedLoading }) else {
-            return gather(message.commands.indices, of: message)
-        }
+        if mayRepeatErased { stripRepeats(in: &message) }
+        if pressure > .normal { refuseGrowth(in: &message, at: pressure) }
+        admit(message, mayWait: mayWait)
+    }
+
+    private func admit(_ message: PublishStream, mayWait: Bool) {
+        guard mayWait else { return gather(message.commands.indices, of: message) }
         let waiting = Waiting(message: message, deadline: context.now + CommandIntake.replayWait)
         if let index = queues.firstIndex(where: { $0[0].message.relay == message.relay }) {
             // A relay raises `attempt` each time it resends all its unanswered commands. Dropping the older attempts
@@ -86,11 +87,19 @@ final class CommandIntake {
         }
     }
 
+    /// A PostgreSQL outbox may resend a row that was already published, and whose message has been erased since. Strips
+    /// the content from such repeats, so that the erased message does not return to the log.
+    private func stripRepeats(in message: inout PublishStream) {
+        owner.withState { state in
+            for index in message.commands.indices {
+                message.commands[index] = state.withoutRepeatedContent(message.commands[index])
+            }
+        }
+    }
+
     /// Replaces the commands for which a replica has no memory. The lifecycle room is exempt: nobody would repeat its
     /// events, and it grows only with the connections.
-    private func refuseGrowth(in message: inout PublishStream) {
-        let pressure = owner.memoryPressure
-        guard pressure > .normal else { return }
+    private func refuseGrowth(in message: inout PublishStream, at pressure: MemoryPressure) {
         let lifecycle = context.lifecycle?.room
         owner.withState { state in
             for index in message.commands.indices {
@@ -156,7 +165,7 @@ final class CommandIntake {
                     owner.folds.write(.load(target), bytes: loaded.body.count + message.commands[end].count) {
                         [end] batch in
                         batch.load(loaded)
-                        CommandIntake.add(end, of: message, to: &batch)
+                        _ = CommandIntake.add(end..<(end + 1), of: message, to: &batch, upTo: 0)
                     }
                     waiting.next = end + 1
                 }
@@ -223,30 +232,37 @@ final class CommandIntake {
 
     // MARK: Gathering
 
-    private static func add(_ number: Int, of message: PublishStream, to batch: inout RoomEntryWriter) {
+    /// Returns the rows that are left.
+    @inline(__always)
+    private static func add(
+        _ rows: Range<Int>,
+        of message: PublishStream,
+        to batch: inout RoomEntryWriter,
+        upTo limit: Int
+    ) -> Range<Int> {
         batch.publish(
             relay: message.relay,
-            sequence: message.first + UInt64(number),
+            first: message.first,
             acknowledgedBelow: message.acknowledgedBelow,
-            command: message.commands[number]
+            message.commands,
+            rows,
+            upTo: limit
         )
     }
 
-    private func gather(_ numbers: Range<Int>, of message: PublishStream) {
-        let commands = message.commands
+    private func gather(_ rows: Range<Int>, of message: PublishStream) {
         let limit = context.settings.batchBytes
-        // Size the entry's buffer in advance. A buffer that grew by doubling could be half empty, and the log keeps it
-        // in memory until the entry is flushed.
-        var left = numbers.reduce(8) { $0 + commands[$1].count + CommandIntake.publishOverhead }
-        var next = numbers.lowerBound
-        while next < numbers.upperBound, owner.acceptsWrites {
-            owner.gather(capacity: max(commands[next].count, min(left, limit + 4096))) { batch in
-                repeat {
-                    CommandIntake.add(next, of: message, to: &batch)
-                    left -= commands[next].count + CommandIntake.publishOverhead
-                    next += 1
-                } while next < numbers.upperBound && batch.byteCount < limit
-                    && commands[next].count <= RoomEntryWriter.largeCommandBytes
+        var rows = rows
+        while !rows.isEmpty, owner.acceptsWrites {
+            // Size the entry's buffer in advance. A buffer that grew by doubling could be half empty, and the log keeps
+            // it in memory until the entry is flushed.
+            var size = 8
+            for row in rows {
+                size += message.commands[row].count + CommandIntake.publishOverhead
+                if size >= limit + 4096 { break }
+            }
+            owner.gather(capacity: max(message.commands[rows.lowerBound].count, min(size, limit + 4096))) { batch in
+                rows = CommandIntake.add(rows, of: message, to: &batch, upTo: limit)
             }
         }
     }

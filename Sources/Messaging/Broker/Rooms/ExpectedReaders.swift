@@ -13,6 +13,8 @@ struct ExpectedReaders {
     private var periodEnd = Instant.zero
     private var allUntil = Instant.zero
 
+    func isEmpty(at now: Instant) -> Bool { now >= allUntil && current.isEmpty && previous.isEmpty }
+
     func contains(_ room: RoomName, at now: Instant) -> Bool {
         now < allUntil || current.contains(room) || previous.contains(room)
     }

@@ -72,7 +72,8 @@ final class RoomOwner: Owner {
         offers = OfferIntake(self)
     }
 
-    /// Gives access to the rooms in place. A computed property of `state` would copy all fields first.
+    /// Gives access to the rooms in place. A method or computed property of `state` would copy all fields first.
+    @inline(__always)
     func withState<R>(_ body: (inout PartitionState) -> R) -> R { body(&state) }
 
     override var newestTime: Timestamp { state.now }
@@ -80,9 +81,15 @@ final class RoomOwner: Owner {
     /// Applies a committed entry, and adds its results to `effects`.
     func apply(_ entry: Entry) throws(DecodeError) {
         let isLeader = replica.raft.role == .leader
-        try state.apply(index: entry.index, data: entry.data, into: &effects, needsEffects: isLeader) { room in
-            isServing && context.memory == .normal
-                && (audience.hasListeners(room) || expectedReaders.contains(room, at: now))
+        let isRead = isServing && context.memory == .normal
+        try state.apply(
+            index: entry.index,
+            data: entry.data,
+            into: &effects,
+            needsEffects: isLeader,
+            mayHaveReaders: isRead && !(audience.isEmpty && expectedReaders.isEmpty(at: now))
+        ) { room in
+            audience.hasListeners(room) || expectedReaders.contains(room, at: now)
         }
     }
 
@@ -180,7 +187,7 @@ final class RoomOwner: Owner {
     override func historyWasReset() {
         // An empty list makes a relay register again.
         for room in audience.roomNames.sorted(by: RoomName.precedes) {
-            let message = PeerMessage.publications(partition, room, epoch: state.head(of: room).epoch, [])
+            let message = PeerMessage.publications(partition, room, epoch: withState { $0.head(of: room).epoch }, [])
             for node in audience.listeners(to: room).nodes { context.send(message, to: node) }
         }
     }
@@ -212,20 +219,20 @@ final class RoomOwner: Owner {
 
     // MARK: Proposing
 
-    override var hasOpenEntry: Bool { batch != nil }
+    override var hasOpenEntry: Bool { if case nil = batch { false } else { true } }
     override var holdsMessages: Bool { !offers.isEmpty }
 
     override func takeOpenEntry() -> [UInt8]? {
-        defer { batch = nil }
-        return batch.flatMap { $0.isEmpty ? nil : $0.bytes }
+        guard let entry = batch.take(), !entry.isEmpty else { return nil }
+        return entry.bytes
     }
 
     /// Adds commands to the entry that this turn will propose. With a large `capacity`, they begin an entry.
-    func gather(capacity: Int = 512, _ add: (inout RoomEntryWriter) -> Void) {
+    func gather(capacity: Int = 0, _ add: (inout RoomEntryWriter) -> Void) {
         guard acceptsWrites else { return }
         closeOldEntry()
         if capacity > RoomEntryWriter.largeCommandBytes, let entry = takeOpenEntry() { enqueue(entry) }
-        if batch == nil { batch = RoomEntryWriter(timestamp: timeOfEntry(), capacity: capacity) }
+        if case nil = batch { batch = RoomEntryWriter(timestamp: timeOfEntry(), capacity: capacity) }
         add(&batch!)
         if batch!.byteCount >= context.settings.batchBytes, let entry = takeOpenEntry() { enqueue(entry) }
         replica.scheduleWork()
@@ -266,62 +273,50 @@ final class RoomOwner: Owner {
     override func sendResults() {
         if cursors.owesReceipts { cursors.sendReceipts() }
         defer { if withState({ $0.canSpill }) { advanceFolds() } }
-        var results: [PublishedResults] = []
+        tables?.note(effects)
+        for watch in context.prefixWatches where acceptsWrites { watch.note(effects) }
+        var results = OutgoingResults(of: partition, context)
         var rooms = OutgoingRooms()
         let needsRooms = !audience.isEmpty || context.roomInvalidator != nil
         var changedStreams: [(room: RoomName, epoch: UInt64)] = []
         /// Returns the number of subscribers.
+        @inline(__always)
         func spread(_ publication: Publication, in room: RoomName, _ epoch: UInt64) -> Int {
             context.counters.publishesAccepted += 1
             context.busyNames.sample(room, partition)
             if context.hub.observer != nil { notifyObserver(of: publication, in: room, epoch: epoch) }
             return needsRooms ? rooms.add(publication, in: room, epoch: epoch, audience) : 0
         }
-        for effect in effects {
-            guard case .published(let relay, let sequence, let room, var outcome, let publication) = effect else {
-                switch effect {
-                case .roomsDeleted(let count): cleaner.roomsWereDeleted(count)
-                case .moved(let upTo): sweeper.continueSweep(movedBelow: upTo)
-                case .released(let room, let epoch, let publication):
-                    context.counters.scheduledPublishes += 1
-                    _ = spread(state.unambiguous([publication], in: room)[0], in: room, epoch)
-                case .changed(let room, let epoch, let publication):
-                    tables?.applied(to: room, isRefused: publication == nil)
-                    if let publication { _ = spread(publication, in: room, epoch) }
-                case .streamed(let room, let epoch, let publication?): _ = spread(publication, in: room, epoch)
-                case .streamed(let room, let epoch, nil): changedStreams.append((room, epoch))
-                case .published, .cursorsMoved: break
+        let count = effects.count
+        effects.takeEach { effect in
+            switch consume effect {
+            case .published(let relay, let sequence, let room, let outcome, let publication):
+                var result = PublishedResults.Result(sequence: sequence, outcome: outcome)
+                if let publication, case .appended(let position) = outcome {
+                    result.receivers = UInt32(clamping: spread(publication, in: room, position.epoch))
+                } else {
+                    complete(&result, in: room)
                 }
-                continue
-            }
-            var receivers: UInt32 = 0
-            if let publication, case .appended(let position) = outcome {
-                receivers = UInt32(clamping: spread(publication, in: room, position.epoch))
-            } else if case .appended = outcome {
-                // The command was sent again, and this is its first outcome.
-                receivers = UInt32(clamping: audience.listeners(to: room).receivers)
-            } else if case .duplicate = outcome {
-                context.counters.duplicates += 1
-            } else if case .copied = outcome {
-                let copied: LogIndex = context.control.region?.peer == nil ? .max : replica.region?.copiedIndex ?? 0
-                outcome = .copied(applied: withState { $0.applied }, byStandby: copied)
-            }
-            let result = PublishedResults.Result(sequence: sequence, outcome: outcome, receivers: receivers)
-            if let row = results.indices.first(where: { results[$0].relay == relay }) {
-                results[row].results.append(result)
-            } else {
-                var list: [PublishedResults.Result] = []
-                list.reserveCapacity(min(effects.count, 16))
-                list.append(result)
-                results.append(PublishedResults(partition: partition, relay: relay, results: list))
+                results.add(result, for: relay, expected: count)
+            case .roomsDeleted(let count): cleaner.roomsWereDeleted(count)
+            case .moved(let upTo): sweeper.continueSweep(movedBelow: upTo)
+            case .released(let room, let epoch, let publication):
+                context.counters.scheduledPublishes += 1
+                _ = spread(withState { $0.unambiguous([publication], in: room)[0] }, in: room, epoch)
+            case .changed(let room, let epoch, let publication):
+                tables?.applied(to: room, isRefused: publication == nil)
+                if let publication { _ = spread(publication, in: room, epoch) }
+            case .streamed(let room, let epoch, let publication):
+                if let publication {
+                    _ = spread(publication, in: room, epoch)
+                } else {
+                    changedStreams.append((room, epoch))
+                }
+            case .cursorsMoved: break
             }
         }
-        tables?.note(effects)
-        for watch in context.prefixWatches where acceptsWrites { watch.note(effects) }
         if let invalidator = context.roomInvalidator { for row in rooms.rows { invalidator.check(row.name) } }
-        for result in results {
-            if let node = streams.node(of: result.relay) { context.send(.published(result), to: node) }
-        }
+        results.send(from: self)
         // Subscribers of rooms get these with their registrations. Those of patterns would get them twice.
         for row in exchange(&hasInheritedEffects, with: false) ? [] : rooms.rows {
             for node in row.nodes {
@@ -335,7 +330,20 @@ final class RoomOwner: Owner {
                 context.send(.publications(partition, room, epoch: epoch, []), to: node)
             }
         }
-        offers.advance()
+        if !offers.isEmpty { offers.advance() }
+    }
+
+    /// Adds what only the owner knows to the result of a command that has appended nothing.
+    private func complete(_ result: inout PublishedResults.Result, in room: RoomName) {
+        switch result.outcome {
+        // The command was sent again, and this is its first outcome.
+        case .appended: result.receivers = UInt32(clamping: audience.listeners(to: room).receivers)
+        case .duplicate: context.counters.duplicates += 1
+        case .copied:
+            let copied: LogIndex = context.control.region?.peer == nil ? .max : replica.region?.copiedIndex ?? 0
+            result.outcome = .copied(applied: withState { $0.applied }, byStandby: copied)
+        default: break
+        }
     }
 
     /// Sends a best-effort message to the room's subscribers. The owner's order is the order of the room, and nothing
@@ -417,7 +425,7 @@ final class RoomOwner: Owner {
         case .counts(let rooms): reply = .counts(rooms.map { audience.subscribers(of: $0) })
         case .patterns: reply = .patterns(audience.allPatterns)
         case .scheduled(let room, let place, let limit):
-            reply = .scheduled(state.scheduled(in: room, after: place, limit: limit))
+            reply = .scheduled(withState { $0.scheduled(in: room, after: place, limit: limit) })
         case .table(let query):
             // The relay asks again if it gets no answer.
             if reads.count < context.settings.pendingFetches { _ = confirm(.table(query, token: token), for: node) }
@@ -444,7 +452,7 @@ final class RoomOwner: Owner {
 
     // MARK: Scheduled messages
 
-    var scheduledCount: Int { isServing ? state.scheduledCount : 0 }
+    var scheduledCount: Int { isServing ? withState { $0.scheduledCount } : 0 }
     var blockedCount: Int { withState { $0.blockedCount } }
 
     /// Proposes scheduled messages that are due, and returns the units of work.
@@ -506,7 +514,7 @@ final class RoomOwner: Owner {
             case .offers(let round): offers.noteConfirmed(round: round)
             case .table(let query, let token):
                 perform(.replies) { [self] in
-                    let page = state.page(query, at: max(state.now, context.wall))
+                    let page = withState { $0.page(query, at: max($0.now, context.wall)) }
                     context.send(.channelReply(partition, token: token, .table(page)), to: node)
                     return WorkBudget.units(replying: page.publications)
                 }
@@ -519,19 +527,20 @@ final class RoomOwner: Owner {
         if request.register, !cleaner.mayRegister(room, onlyListens: request.onlyListens) {
             return context.send(request.reply(.busy), to: node)
         }
-        if !request.consumer.isEmpty, state.cursor(request.consumer, in: room) == nil,
-            state.refusesCursor(in: room, of: request.author)
+        if !request.consumer.isEmpty,
+            withState({ $0.cursor(request.consumer, in: room) == nil && $0.refusesCursor(in: room, of: request.author) }
+            )
         {
             return context.send(request.reply(.tooManyCursors), to: node)
         }
         if !request.consumer.isEmpty, request.from == 0,
-            state.refusesCursor(request.consumer, in: room, at: memoryPressure)
+            withState({ $0.refusesCursor(request.consumer, in: room, at: memoryPressure) })
         {
             return context.send(request.reply(.noMemory), to: node)
         }
         let time = max(state.now, context.wall)
         let readsHeld = isHeld(room, by: request.consumer)
-        var head = readsHeld ? state.head(of: room) : state.head(of: room, at: time)
+        var head = withState { readsHeld ? $0.head(of: room) : $0.head(of: room, at: time) }
         if head.next == 1, !request.onlyListens { prepareFirstPosition(in: room, epoch: &head.epoch) }
         if !acceptsWrites, request.linearizable, request.epoch == head.epoch, request.from > head.next {
             // The client comes from the primary, and is ahead of this copy. Its relay asks again.
@@ -539,7 +548,7 @@ final class RoomOwner: Owner {
         }
         var reply = FetchReply(partition: partition, token: request.token, room: room, status: .ok, head: head)
         reply.mayBeOvertaken = !request.register
-        reply.stream = state.stream(of: room, at: time)
+        reply.stream = withState { $0.stream(of: room, at: time) }
         reply.erasures = withState { $0.erasures.count }
         if !request.consumer.isEmpty { cursors.addCursor(of: request.consumer, to: &reply) }
         reply.keepsFirstCursor =
@@ -549,7 +558,7 @@ final class RoomOwner: Owner {
             audience.register(node, in: room, subscribers: request.subscribers, onlyListens: request.onlyListens)
         }
         if request.register || isOtherEpoch { reply.continuedEpochs = withState { $0.continuedEpochs(of: room) } }
-        if request.register, isOtherEpoch { reply.lineage = state.lineage(of: room) }
+        if request.register, isOtherEpoch { reply.lineage = withState { $0.lineage(of: room) } }
         if !audience.hasListeners(room) { expectedReaders.add(room, at: now) }
         let limit = min(Int(request.limit), context.settings.historyLimit)
         if request.foldOrder != nil, !isOtherEpoch {
@@ -559,16 +568,11 @@ final class RoomOwner: Owner {
             return context.send(.fetched(reply), to: node)
         }
         let from = max(request.from, head.first)
-        reply.lineage = state.lineage(of: room)
-        switch state.read(
-            room,
-            from: from,
-            limit: limit,
-            maxBytes: context.settings.fetchBytes,
-            at: readsHeld ? 0 : time
-        ) {
+        reply.lineage = withState { $0.lineage(of: room) }
+        let maxBytes = context.settings.fetchBytes
+        switch withState({ $0.read(room, from: from, limit: limit, maxBytes: maxBytes, at: readsHeld ? 0 : time) }) {
         case .publications(let publications):
-            reply.publications = state.unambiguous(publications, in: room)
+            reply.publications = withState { $0.unambiguous(publications, in: room) }
             reply.pass(from, upTo: head.next)
             context.send(.fetched(reply), to: node)
         case .log: histories.read(from: from, limit: limit, consumer: request.consumer, reply, for: node)

@@ -183,13 +183,13 @@ final class RoomRelay: Relay {
     // MARK: Publishing
 
     func publish(
-        _ command: ArraySlice<UInt8>,
+        _ command: consuming ArraySlice<UInt8>,
         hub: Int,
         token: RequestToken,
         deadline: Instant,
         isCounted: Bool
     ) {
-        let command = CommandStream.Command(
+        var command = CommandStream.Command(
             bytes: command,
             hub: hub,
             token: token,
@@ -202,18 +202,16 @@ final class RoomRelay: Relay {
             commandCount < context.settings.publishWindow
         {
             // No client could retry it, so it waits for an owner however long that takes.
-            return enqueue(
-                CommandStream.Command(bytes: command.bytes, hub: hub, token: token, deadline: .distantFuture)
-            )
-        }
-        if let refusal = refusal(of: command.bytes, isPaced: isCounted) {
+            (command.deadline, command.isCounted) = (.distantFuture, false)
+        } else if let refusal = refusal(of: command.bytes, isPaced: isCounted) {
             context.counters.publishesRefused += 1
             return fail(command, refusal)
         }
         enqueue(command)
     }
 
-    private func enqueue(_ command: CommandStream.Command) {
+    @inline(__always)
+    private func enqueue(_ command: consuming CommandStream.Command) {
         // The partition forgets idle relays after ten minutes. A new name avoids any dependence on what it still
         // remembers.
         if isStreamEmpty, now - lastPublish > .seconds(300) { renameStream() }
@@ -243,30 +241,41 @@ final class RoomRelay: Relay {
         noteProgress()
         for result in results.results {
             guard let (token, hub, isCounted) = decide(result.sequence) else { continue }
-            guard hub != RoomRelay.ownHub else {
+            if hub == RoomRelay.ownHub {
                 lifecycle?.decided(token.command, result.outcome)
-                continue
-            }
-            let answer: Result<PublishOutcome, RequestError>
-            if !result.outcome.isRefusal {
-                answer = .success(result.outcome)
-            } else if case .noMemory(let growth) = result.outcome {
-                context.counters.publishesRefused += 1
-                answer = .failure(.noMemory(growth))
+            } else if result.outcome.isRefusal {
+                let error = error(for: result.outcome)
+                context.notify(
+                    isCounted ? .received(token, .failure(error)) : .published(token, .failure(error)),
+                    to: hub
+                )
             } else {
-                // The command was refused because of a limit, or because of earlier commands of its producer.
-                if [.limitReached, .tableFull, .tooManyRoomsOfUser, .idempotencyFull].contains(result.outcome) {
-                    context.counters.publishesRefused += 1
-                }
-                answer = .failure(.refused(result.outcome))
+                answer(token, with: result, isCounted: isCounted, to: hub)
             }
-            context.notify(
-                isCounted
-                    ? .received(token, answer.map { _ in Int(result.receivers) }) : .published(token, answer),
-                to: hub
-            )
         }
         removeDecided()
+    }
+
+    @inline(__always)
+    private func answer(_ token: RequestToken, with result: PublishedResults.Result, isCounted: Bool, to hub: Int) {
+        switch (isCounted, context.mayCall(hub: hub)) {
+        case (true, true): context.hub.noteReceived(token, .success(Int(result.receivers)))
+        case (true, false): context.notify(.received(token, .success(Int(result.receivers))), to: hub)
+        case (false, true): context.hub.notePublished(token, .success(result.outcome))
+        case (false, false): context.notify(.published(token, .success(result.outcome)), to: hub)
+        }
+    }
+
+    /// A command was refused because of a limit, which is counted, or because of earlier commands of its producer.
+    private func error(for refusal: PublishOutcome) -> RequestError {
+        switch refusal {
+        case .noMemory(let growth):
+            context.counters.publishesRefused += 1
+            return .noMemory(growth)
+        case .limitReached, .tableFull, .tooManyRoomsOfUser, .idempotencyFull: context.counters.publishesRefused += 1
+        default: break
+        }
+        return .refused(refusal)
     }
 
     /// Sends a best-effort message, for which there is no answer.

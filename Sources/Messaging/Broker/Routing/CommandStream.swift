@@ -8,7 +8,7 @@ import Primitives
 /// Each command has a sequence number in the stream, and the relay id names the stream. The partition therefore
 /// recognizes a command that arrives again, after a broken link or a change of owner, and answers it with the first
 /// outcome.
-struct CommandStream {
+struct CommandStream: ~Copyable {
     struct Command {
         var bytes: ArraySlice<UInt8>
         var hub: Int
@@ -24,7 +24,7 @@ struct CommandStream {
     private(set) var relay: RelayID
     /// Total size of `commands`.
     private(set) var byteCount = 0
-    private var commands: Deque<Command> = []
+    private var commands = UniqueDeque<Command>()
     /// Sequence number of `commands[0]`.
     private var base: UInt64 = 1
     /// Incremented whenever the stream is sent again. After a hole, an owner ignores the rest of the attempt.
@@ -38,14 +38,18 @@ struct CommandStream {
     var isEmpty: Bool { commands.isEmpty }
     var count: Int { commands.count }
     /// The deadline of the oldest command of a client.
-    var firstDeadline: Instant? { commands.first { $0.deadline < .distantFuture }?.deadline }
+    var firstDeadline: Instant? {
+        for row in commands.indices where commands[row].deadline < .distantFuture { return commands[row].deadline }
+        return nil
+    }
     var hasUnsent: Bool { sent < commands.count }
     /// True if the owner still has to decide commands that it was sent.
     var awaitsOutcomes: Bool { sent > 0 }
 
-    mutating func append(_ command: Command) {
-        commands.append(command)
+    @inline(__always)
+    mutating func append(_ command: consuming Command) {
         byteCount += command.bytes.count
+        commands.append(command)
     }
 
     /// The sequence number of the next command, if none is in the stream.
@@ -65,7 +69,7 @@ struct CommandStream {
         sent = 0
     }
 
-    var undecided: [Command] { commands.filter { !$0.isDecided } }
+    var undecided: [Command] { commands.indices.map { commands[$0] }.filter { !$0.isDecided } }
 
     /// Marks all undecided commands to be sent again.
     mutating func restart() {
@@ -82,21 +86,22 @@ struct CommandStream {
     /// Returns the next unsent commands of this attempt as one message of bounded size.
     ///
     /// - Parameter window: how much may be sent and undecided. The last command may exceed its bytes.
+    /// - Parameter batch: an empty array to reuse for the commands.
     mutating func next(
         for partition: PartitionID,
-        window: InFlight.Amount = InFlight.Amount(commands: .max, bytes: .max)
+        window: InFlight.Amount = InFlight.Amount(commands: .max, bytes: .max),
+        reusing batch: @autoclosure () -> [ArraySlice<UInt8>] = []
     ) -> PublishStream? {
         let end = min(commands.count, window.commands)
         let room = min(window.bytes - sentBytes, 1 << 20)
         guard sent < end, room > 0 else { return nil }
-        var batch: [ArraySlice<UInt8>] = []
+        var batch = batch()
         batch.reserveCapacity(min(end - sent, 4096))
         var bytes = 0
         let first = base + UInt64(sent)
         while sent < end, bytes < room, batch.count < 4096 {
-            let command = commands[sent].bytes
-            batch.append(command)
-            bytes += command.count
+            bytes += commands[sent].bytes.count
+            batch.append(commands[sent].bytes)
             sent += 1
         }
         sentBytes += bytes
@@ -120,9 +125,9 @@ struct CommandStream {
     }
 
     /// Notes that a command is decided. Returns who has to be told, or nil if the client was already answered.
+    @inline(__always)
     mutating func decide(_ sequence: UInt64) -> (token: RequestToken, hub: Int, isCounted: Bool)? {
         guard let row = row(sequence) else { return nil }
-        // In one access, because reading a field of a deque's element copies the element.
         func decide(_ command: inout Command) -> (token: RequestToken, hub: Int, isCounted: Bool)? {
             command.isDecided = true
             guard !command.isAnswered else { return nil }

@@ -29,17 +29,18 @@ struct InboundStreams {
     ///   belong to commands that were decided without one (`KeyOwner.writeAlone`).
     mutating func receive(_ message: PublishStream, from node: NodeID, isOwn: Bool) -> Verdict {
         guard message.first <= UInt64.max / 2 else { return .outdated }
-        var stream = Stream(node: node, attempt: message.attempt, next: message.first)
-        if let known = streams[message.relay] {
-            if message.attempt < known.attempt { return .outdated }
-            if message.attempt == known.attempt { stream = known }
+        let begun = Stream(node: node, attempt: message.attempt, next: message.first)
+        func receive(in stream: inout Stream) -> Verdict {
+            if message.attempt < stream.attempt { return .outdated }
+            if message.attempt > stream.attempt { stream = begun }
             if stream.isIgnored { return .outdated }
             if isOwn { stream.next = max(stream.next, message.first) }
+            stream.isBroken = stream.isBroken || message.first != stream.next
+            guard !stream.isBroken else { return .refused }
+            stream.next += UInt64(message.commands.count)
+            return .taken
         }
-        stream.isBroken = stream.isBroken || message.first != stream.next
-        if !stream.isBroken { stream.next += UInt64(message.commands.count) }
-        streams[message.relay] = stream
-        return stream.isBroken ? .refused : .taken
+        return receive(in: &streams[message.relay, default: begun])
     }
 
     /// The owner has dropped the commands that it was last sent by this relay.

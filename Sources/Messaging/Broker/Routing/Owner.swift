@@ -329,7 +329,9 @@ class Owner {
         case .refused: context.send(message.refusal(owner: context.settings.node), to: node)
         case .taken where !isOwn && !message.commands.allSatisfy(isWellFormed): streams.ignoreAttempt(of: message.relay)
         case .taken:
-            meter.count(message.commands.count, bytes: message.commands.reduce(0) { $0 + $1.count })
+            var bytes = 0
+            for row in message.commands.indices { bytes += message.commands[row].count }
+            meter.count(message.commands.count, bytes: bytes)
             take(message)
         }
     }

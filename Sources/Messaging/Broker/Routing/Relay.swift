@@ -231,7 +231,7 @@ class Relay {
         context.hub.inFlight.replace(old, with: charged)
     }
 
-    final func append(_ command: CommandStream.Command) {
+    final func append(_ command: consuming CommandStream.Command) {
         if stream.isEmpty { lastProgress = now }
         stream.append(command)
         charge()
@@ -267,7 +267,8 @@ class Relay {
 
     private final var hasUnsent: Bool { stream.hasUnsent || !held.isEmpty }
     final var isLinkFull: Bool {
-        owner.map { context.links.bytesWaiting(for: $0) > context.settings.link.commands } ?? false
+        guard let owner, owner != context.settings.node else { return false }
+        return context.links.bytesWaiting(for: owner) > context.settings.link.commands
     }
 
     /// Sends the owner as much as the link and the stream's window allow.
@@ -278,11 +279,29 @@ class Relay {
         let window = InFlight.Amount(commands: context.settings.publishWindow, bytes: bytes)
         while hasUnsent, pausedUntil == nil, let owner {
             guard !isLinkFull else { return trickle(to: owner) }
-            let commands = context.acceptsWrites ? stream.next(for: partition, window: window) : nil
-            if let commands { context.send(.publish(commands), to: owner) }
-            guard !held.isEmpty else { if commands == nil { return } else { continue } }
+            let hasSent = context.acceptsWrites && sendCommands(to: owner, window: window)
+            guard !held.isEmpty else { if hasSent { continue } else { return } }
             sendFirstHeld(to: owner)
         }
+    }
+
+    /// Sends the next commands within the window, and returns false if there are none. An owner on this shard takes
+    /// them within the call, so their list can be used again.
+    private final func sendCommands(to node: NodeID, window: InFlight.Amount) -> Bool {
+        guard node == context.settings.node, let owner = context.replicas[GroupID(partition: partition)]?.owner,
+            owner.isServing
+        else {
+            guard let message = stream.next(for: partition, window: window) else { return false }
+            context.send(.publish(message), to: node)
+            return true
+        }
+        let buffers = context.relays.buffers
+        guard var message = stream.next(for: partition, window: window, reusing: exchange(&buffers.commands, with: []))
+        else { return false }
+        owner.receive(message, from: node)
+        message.commands.dropEach()
+        swap(&buffers.commands, &message.commands)
+        return true
     }
 
     private final func sendFirstHeld(to owner: NodeID) {
@@ -299,10 +318,9 @@ class Relay {
         trickleHeld(to: owner)
         let window = InFlight.Amount(commands: context.settings.publishWindow, bytes: PeerMessage.bulkBytes)
         guard context.acceptsWrites, stalledAt == nil,
-            context.links.bytesWaiting(for: owner) <= context.settings.link.reserve,
-            let commands = stream.next(for: partition, window: window)
+            context.links.bytesWaiting(for: owner) <= context.settings.link.reserve
         else { return }
-        context.send(.publish(commands), to: owner)
+        _ = sendCommands(to: owner, window: window)
     }
 
     /// Held messages are not acknowledged, so each window of them is followed by a request for a receipt, and the next
@@ -355,6 +373,7 @@ class Relay {
     final func noteProgress() { (lastProgress, stalledAt) = (now, nil) }
     final func undecided(_ sequence: UInt64) -> CommandStream.Command? { stream.undecided(sequence) }
 
+    @inline(__always)
     final func decide(_ sequence: UInt64) -> (token: RequestToken, hub: Int, isCounted: Bool)? {
         stream.decide(sequence)
     }

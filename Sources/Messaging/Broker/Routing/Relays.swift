@@ -1,4 +1,5 @@
 import Hubs
+import PeerProtocol
 import Primitives
 
 /// The relays of a shard: one for each of its partitions, wherever the owner is.
@@ -6,7 +7,14 @@ import Primitives
 /// This is a class, because every publish and command looks a relay up, and reading a struct from the context would
 /// copy its three arrays.
 final class Relays {
+    /// What relays and the owners on their shard pass to each other. The lists are empty between calls.
+    final class Buffers {
+        var commands: [ArraySlice<UInt8>] = []
+        var results: [PublishedResults.Result] = []
+    }
+
     let all: [Relay]
+    let buffers = Buffers()
     /// Indexed by partition.
     private let rooms: [RoomRelay?]
     /// Indexed by partition, starting with the first key partition.
@@ -42,8 +50,8 @@ final class Relays {
     }
 
     /// Gives a hub's request to the relay of its partition.
-    func receive(_ request: RoomRequest) {
-        switch request {
+    func receive(_ request: consuming RoomRequest) {
+        switch consume request {
         case .publish(let hub, let token, let partition, let command, let deadline, let isCounted):
             self[rooms: partition]?
                 .publish(command, hub: hub, token: token, deadline: deadline, isCounted: isCounted)

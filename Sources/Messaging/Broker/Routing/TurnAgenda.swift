@@ -1,9 +1,10 @@
 import DequeModule
+import Primitives
 
 /// The work that `TurnRunner` still has to do in this turn.
 final class TurnAgenda {
     /// This shard's messages to itself, in order.
-    private var messages: Deque<ShardMessage> = []
+    private var messages = UniqueDeque<ShardMessage>()
     /// Relays with unsent commands.
     private var relays: [Relay] = []
     private var replicas: [Replica] = []
@@ -17,7 +18,7 @@ final class TurnAgenda {
     var hasMessages: Bool { !messages.isEmpty }
 
     @inline(__always)
-    func post(_ message: ShardMessage) { messages.append(message) }
+    func post(_ message: consuming ShardMessage) { messages.append(message) }
 
     /// Hands over the messages that are posted so far. Returns true if they have caused further ones.
     @inline(__always)
@@ -45,8 +46,7 @@ final class TurnAgenda {
     func flushRelays() -> Bool {
         guard !relays.isEmpty else { return false }
         swap(&relays, &currentRelays)
-        for relay in currentRelays { relay.flush() }
-        currentRelays.removeAll(keepingCapacity: true)
+        currentRelays.takeEach { $0.flush() }
         return true
     }
 
@@ -54,11 +54,10 @@ final class TurnAgenda {
     func pumpReplicas(with driver: RaftDriver) -> Bool {
         guard !replicas.isEmpty else { return false }
         swap(&replicas, &currentReplicas)
-        for replica in currentReplicas {
+        currentReplicas.takeEach { replica in
             replica.isDirty = false
             if !replica.isRemoved { driver.pump(replica) }
         }
-        currentReplicas.removeAll(keepingCapacity: true)
         return true
     }
 }

@@ -186,7 +186,9 @@ package final class NamespaceTable: Equatable, Sendable {
     }
 
     /// Returns `expected` if that is what the reader has next.
-    static func read(from reader: inout ByteReader, expecting expected: NamespaceTable?) throws(DecodeError) -> NamespaceTable {
+    static func read(from reader: inout ByteReader, expecting expected: NamespaceTable?) throws(DecodeError)
+        -> NamespaceTable
+    {
         var ahead = reader
         guard let expected, (try? ahead.readRaw(count: expected.encoded.count))?.elementsEqual(expected.encoded) == true
         else { return try NamespaceTable(from: &reader) }

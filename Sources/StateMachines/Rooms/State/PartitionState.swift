@@ -278,10 +278,20 @@ package struct PartitionState: Sendable {
     ) throws(DecodeError) {
         switch RoomEntryWriter.Tag(rawValue: tag) {
         case .release:
-            applyRelease(try Release(from: &reader, of: data), index: place.index, ordinal: place.publishes, into: &effects)
+            applyRelease(
+                try Release(from: &reader, of: data),
+                index: place.index,
+                ordinal: place.publishes,
+                into: &effects
+            )
             place.publishes += 1
         case .change:
-            applyChange(try PublishCommand(from: &reader, of: data), index: place.index, ordinal: place.publishes, into: &effects)
+            applyChange(
+                try PublishCommand(from: &reader, of: data),
+                index: place.index,
+                ordinal: place.publishes,
+                into: &effects
+            )
             place.publishes += 1
         case .cursors, .detailedCursors:
             let hasDetails = tag == RoomEntryWriter.Tag.detailedCursors.rawValue
@@ -545,7 +555,13 @@ package struct PartitionState: Sendable {
     ) -> Position {
         if MessageBody.hasOrigin(body) { noteOrigin(of: body, in: slot) }
         let (now, isTimed) = (now, format > PartitionFormat.first)
-        let room = rooms[slot].append(bodyLength: body.count, index: index, ordinal: ordinal, now: now, isTimed: isTimed)
+        let room = rooms[slot].append(
+            bodyLength: body.count,
+            index: index,
+            ordinal: ordinal,
+            now: now,
+            isTimed: isTimed
+        )
         let publication = Publication(offset: room.position.offset, timestamp: now, body: body)
         tails.append(publication, to: slot)
         if room.isEditable { fold(publication, in: slot) }
