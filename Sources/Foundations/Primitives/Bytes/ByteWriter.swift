@@ -6,25 +6,25 @@
 ///
 /// Varints are not inlined. The optimizer is very slow on an encoder with many of their loops.
 public struct ByteWriter {
-    private typealias Stage = InlineArray<384, UInt8>
+    @usableFromInline typealias Stage = InlineArray<384, UInt8>
 
     /// The bytes before those of the stage.
-    private var array: [UInt8]
-    private var stagedCount = 0
-    private var stage = Stage(repeating: 0)
+    @usableFromInline var array: [UInt8]
+    @usableFromInline var stagedCount = 0
+    @usableFromInline var stage = Stage(repeating: 0)
 
-    @inline(__always) package init(_ bytes: consuming [UInt8] = []) { array = bytes }
+    @inlinable @inline(__always) package init(_ bytes: consuming [UInt8] = []) { array = bytes }
 
     /// For a result that is likely to be longer than the stage.
-    @inline(__always) package init(capacity: Int) {
+    @inlinable @inline(__always) package init(capacity: Int) {
         array = []
         array.reserveCapacity(capacity)
     }
 
-    @inline(__always) package var count: Int { array.count + stagedCount }
+    @inlinable @inline(__always) package var count: Int { array.count + stagedCount }
 
     /// Everything that was written. Each access after a write costs an append.
-    @usableFromInline package var bytes: [UInt8] {
+    @inlinable package var bytes: [UInt8] {
         @inline(__always) mutating get {
             if stagedCount > 0 { flush() }
             return array
@@ -36,10 +36,10 @@ public struct ByteWriter {
     }
 
     /// Returns everything that was written, and leaves the writer empty.
-    @inline(__always) package mutating func take() -> [UInt8] { exchange(&bytes, with: []) }
+    @inlinable @inline(__always) package mutating func take() -> [UInt8] { exchange(&bytes, with: []) }
 
     /// Lends everything that was written. If it is short, that needs no array.
-    @inline(__always)
+    @inlinable @inline(__always)
     package mutating func withUnsafeBytes<R>(_ body: (UnsafeRawBufferPointer) -> R) -> R {
         guard array.isEmpty else { return bytes.withUnsafeBytes(body) }
         let count = stagedCount
@@ -53,18 +53,18 @@ public struct ByteWriter {
     }
 
     /// Keeps the capacity.
-    @inline(__always) package mutating func removeAll() {
+    @inlinable @inline(__always) package mutating func removeAll() {
         stagedCount = 0
         if !array.isEmpty { array.removeAll(keepingCapacity: true) }
     }
 
     // MARK: The stage
 
-    @inline(__always) private var free: Int { Stage.count &- stagedCount }
+    @inlinable @inline(__always) var free: Int { Stage.count &- stagedCount }
 
     /// Lets `fill` write up to `limit` bytes, which must be few. It returns how many it has written.
-    @inline(__always)
-    private mutating func stage(atMost limit: Int, _ fill: (UnsafeMutableRawPointer) -> Int) {
+    @inlinable @inline(__always)
+    mutating func stage(atMost limit: Int, _ fill: (UnsafeMutableRawPointer) -> Int) {
         assert(limit <= Stage.count, "the piece fits into an empty stage")
         if limit > free { flush() }
         let start = stagedCount
@@ -73,8 +73,8 @@ public struct ByteWriter {
     }
 
     /// - Parameter extra: how many bytes are about to follow.
-    @inline(never)
-    private mutating func flush(reserving extra: Int = 0) {
+    @usableFromInline @inline(never)
+    mutating func flush(reserving extra: Int = 0) {
         let count = exchange(&stagedCount, with: 0)
         if extra > 0, array.capacity == 0 { array.reserveCapacity(count + extra) }
         guard count > 0 else { return }
@@ -84,8 +84,8 @@ public struct ByteWriter {
         }
     }
 
-    @inline(never)
-    private mutating func writeLong(_ content: UnsafeRawBufferPointer) {
+    @usableFromInline @inline(never)
+    mutating func writeLong(_ content: UnsafeRawBufferPointer) {
         // A short end often follows, which must not make the array grow.
         flush(reserving: content.count + 64)
         array.append(contentsOf: content)
@@ -93,7 +93,7 @@ public struct ByteWriter {
 
     // MARK: Numbers
 
-    @inline(__always) package mutating func write(_ value: UInt8) {
+    @inlinable @inline(__always) package mutating func write(_ value: UInt8) {
         stage(atMost: 1) { target in
             target.storeBytes(of: value, as: UInt8.self)
             return 1
@@ -167,7 +167,7 @@ public struct ByteWriter {
 
     // MARK: Bytes and text
 
-    @usableFromInline @inline(__always) package mutating func writeRaw(_ content: UnsafeRawBufferPointer) {
+    @inlinable @inline(__always) package mutating func writeRaw(_ content: UnsafeRawBufferPointer) {
         guard content.count <= free else { return writeLong(content) }
         guard let source = content.baseAddress else { return }
         stage(atMost: content.count) { target in
@@ -187,7 +187,7 @@ public struct ByteWriter {
         bytes.append(contentsOf: content)
     }
 
-    @inline(__always) package mutating func writeLiteral(_ text: StaticString) {
+    @inlinable @inline(__always) package mutating func writeLiteral(_ text: StaticString) {
         writeRaw(UnsafeRawBufferPointer(start: text.utf8Start, count: text.utf8CodeUnitCount))
     }
 
@@ -216,7 +216,7 @@ public struct ByteWriter {
 
 extension [UInt8] {
     /// Appends what `body` writes.
-    @inline(__always)
+    @inlinable @inline(__always)
     package mutating func write(_ body: (inout ByteWriter) -> Void) {
         var writer = ByteWriter(exchange(&self, with: []))
         body(&writer)
