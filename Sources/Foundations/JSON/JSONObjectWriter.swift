@@ -2,7 +2,7 @@ import Primitives
 
 /// Writes the members of an object, with commas between them.
 package struct JSONObjectWriter {
-    private var isFirst = true
+    var isFirst = true
 
     /// For an object that the caller has already opened.
     package init() {}
@@ -27,7 +27,7 @@ package struct JSONObjectWriter {
     }
 
     @inline(__always)
-    private mutating func separate(_ out: inout some ByteSink) {
+    mutating func separate(_ out: inout some ByteSink) {
         if !isFirst { out.write(UInt8(ascii: ",")) }
         isFirst = false
     }

@@ -25,7 +25,7 @@ package enum JSONText {
 
     /// Finds a backslash, one of two other bytes, or one below `bound`. Tests sixteen bytes at a time.
     @_transparent
-    private static func first(
+    static func first(
         at base: UnsafeRawPointer,
         count: Int,
         from start: Int,

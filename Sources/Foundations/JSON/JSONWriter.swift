@@ -2,6 +2,8 @@ import Primitives
 
 /// Appends JSON to a buffer. The output never contains a raw line feed or carriage return, because both client
 /// protocols separate messages by line breaks.
+///
+/// Nothing that its generic functions use is private, which would keep other modules from specializing them.
 package enum JSONWriter {
     /// Appends a string with quotes. Invalid UTF-8 becomes U+FFFD, so that the frame is valid whatever a room's name
     /// is.
@@ -29,7 +31,7 @@ package enum JSONWriter {
         out.write(UInt8(ascii: "\""))
     }
 
-    private static func appendEscape(_ byte: UInt8, to out: inout some ByteSink) {
+    static func appendEscape(_ byte: UInt8, to out: inout some ByteSink) {
         switch byte {
         case 0x80...: append(literal: "\u{FFFD}", to: &out)
         case UInt8(ascii: "\""), UInt8(ascii: "\\"):

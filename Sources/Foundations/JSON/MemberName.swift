@@ -2,6 +2,7 @@
 ///
 /// It holds its first sixteen bytes as two numbers, so that each case of a `switch` is a comparison with constants. It
 /// is only valid as long as the scanned buffer.
+@usableFromInline
 package struct MemberName: Equatable {
     package let token: JSONValue
     /// The name as it is written.
@@ -9,18 +10,22 @@ package struct MemberName: Equatable {
     private var isEscaped: Bool
     private let ignoresCase: Bool
     /// The length of the unescaped name.
-    private var count: Int
-    private var head: Head
+    @usableFromInline var count: Int
+    @usableFromInline var head: Head
 
     /// The first bytes of a name, filled up with zeros.
-    private struct Head: Equatable {
-        static var size: Int { 16 }
+    @usableFromInline struct Head {
+        @inlinable static var size: Int { 16 }
 
-        var low: UInt64 = 0
-        var high: UInt64 = 0
+        @usableFromInline var low: UInt64
+        @usableFromInline var high: UInt64
+
+        @inlinable @inline(__always) func equals(_ other: Head) -> Bool { low == other.low && high == other.high }
 
         /// The optimizer turns this into constants if the bytes are a literal.
-        @inline(__always) init(_ bytes: UnsafeRawBufferPointer) {
+        @inlinable @inline(__always) init(_ bytes: UnsafeRawBufferPointer) {
+            low = 0
+            high = 0
             for index in 0..<min(bytes.count, 8) { low |= UInt64(bytes[index]) &<< (8 &* index) }
             for index in 8..<max(8, min(bytes.count, Head.size)) { high |= UInt64(bytes[index]) &<< (8 &* index &- 64) }
         }
@@ -28,6 +33,7 @@ package struct MemberName: Equatable {
         /// Reads the first `count` of sixteen bytes.
         @inline(__always) init(_ count: Int, at start: UnsafeRawPointer) {
             low = start.loadUnaligned(as: UInt64.self).littleEndian
+            high = 0
             if count < 8 { low &= ~(.max &<< (count &* 8)) }
             guard count > 8 else { return }
             high = start.loadUnaligned(fromByteOffset: 8, as: UInt64.self).littleEndian
@@ -86,27 +92,28 @@ package struct MemberName: Equatable {
         return UInt32(truncatingIfNeeded: ((mixed ^ (mixed &>> 32)) &* 0x9E37_79B9_7F4A_7C15) &>> 32)
     }
 
+    @usableFromInline
     package static func == (a: MemberName, b: MemberName) -> Bool {
-        a.count == b.count && a.head == b.head && (a.count <= Head.size || a.bytes == b.bytes)
+        a.count == b.count && a.head.equals(b.head) && (a.count <= Head.size || a.bytes == b.bytes)
     }
 
-    @inline(__always)
+    @inlinable @inline(__always)
     package static func ~= (literal: StaticString, name: MemberName) -> Bool {
         name.matches(UnsafeRawBufferPointer(start: literal.utf8Start, count: literal.utf8CodeUnitCount))
     }
 
     /// The same comparison for a name in a table.
-    @inline(__always) package func matches(_ text: String) -> Bool {
+    @inlinable @inline(__always) package func matches(_ text: String) -> Bool {
         guard text.utf8.count == count else { return false }
         var text = text
         return text.withUTF8 { matches(UnsafeRawBufferPointer($0)) }
     }
 
-    @inline(__always) private func matches(_ other: UnsafeRawBufferPointer) -> Bool {
-        count == other.count && head == Head(other) && (other.count <= Head.size || isLong(other))
+    @inlinable @inline(__always) func matches(_ other: UnsafeRawBufferPointer) -> Bool {
+        count == other.count && head.equals(Head(other)) && (other.count <= Head.size || isLong(other))
     }
 
-    @inline(never) private func isLong(_ other: UnsafeRawBufferPointer) -> Bool {
+    @usableFromInline @inline(never) func isLong(_ other: UnsafeRawBufferPointer) -> Bool {
         !isEscaped && spelling.elementsEqual(other) || bytes.elementsEqual(other)
     }
 }

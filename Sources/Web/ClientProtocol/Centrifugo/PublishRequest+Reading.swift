@@ -63,22 +63,30 @@ extension PublishRequest {
 
     static func tags(_ reader: inout FieldReader) throws(JSONError) -> ArraySlice<UInt8> {
         reader.scanner.skipWhitespace()
-        let start = reader.scanner.position
+        let start = reader.scanner
         var hasNull = false
-        var members: [Range<Int>] = []
-        let isPresent = try reader.object(namesAreData: true) { (reader, name) throws(JSONError) in
-            let value = try reader.scanner.value()
-            switch value.kind {
-            case .string: members.append(name.token.range.lowerBound..<value.range.upperBound)
+        let isPresent = try reader.object(namesAreData: true) { (reader, _) throws(JSONError) in
+            switch try reader.scanner.value().kind {
+            case .string: break
             case .null: hasNull = true
             default: reader.isBad = true
             }
         }
-        guard hasNull else { return isPresent ? reader.slice(start..<reader.scanner.position) : [] }
-        var tags = [UInt8(ascii: "{")]
-        tags += members.map(reader.slice).joined(separator: ",".utf8)
-        tags.append(UInt8(ascii: "}"))
-        return tags[...]
+        guard hasNull else { return isPresent ? reader.slice(start.position..<reader.scanner.position) : [] }
+        return try strings(ofObjectAt: start)[...]
+    }
+
+    /// Returns the object with only those members that are strings.
+    private static func strings(ofObjectAt start: JSONScanner) throws(JSONError) -> [UInt8] {
+        var (scanner, tags) = (start, [UInt8(ascii: "{")])
+        try scanner.enterObject()
+        while let name = try scanner.nextMember() {
+            let value = try scanner.value()
+            guard value.kind == .string else { continue }
+            if tags.count > 1 { tags.append(UInt8(ascii: ",")) }
+            tags += scanner.base[name.range.lowerBound..<value.range.upperBound]
+        }
+        return tags + [UInt8(ascii: "}")]
     }
 
     private static func producer(
