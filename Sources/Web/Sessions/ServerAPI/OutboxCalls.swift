@@ -9,7 +9,7 @@ import Rooms
 package final class OutboxCalls: OutboxAPI, APICaller {
     private let edge: ClientEdge
     private let identity: Identity
-    private var calls: ServerCalls
+    private var sender: StepSender
     private(set) var session: SessionID?
     private var receive: ((UInt64, OutboxAnswer) -> Void)?
 
@@ -18,7 +18,7 @@ package final class OutboxCalls: OutboxAPI, APICaller {
         identity.address = "postgres_outbox/" + name
         self.edge = edge
         self.identity = identity
-        calls = ServerCalls(edge)
+        sender = StepSender(edge)
     }
 
     package var now: Instant { edge.context.loop.now }
@@ -63,7 +63,7 @@ package final class OutboxCalls: OutboxAPI, APICaller {
     }
 
     private func start(_ step: ServerCall, _ token: RequestToken) -> OutboxRefusal? {
-        do { try calls.start(step, by: identity, token) } catch { return OutboxRefusal(error.error) }
+        do { try sender.start(step, by: identity, token) } catch { return OutboxRefusal(error.error) }
         return nil
     }
 

@@ -15,7 +15,6 @@ struct ServerAPIEndpoint {
     /// Nil if the body names it.
     private let method: ServerMethod?
     private let key: BackendKey?
-    private var javacent: JavacentDialect?
 
     private init(_ request: HTTPRequest, _ method: ServerMethod?) {
         self.request = request
@@ -48,20 +47,30 @@ struct ServerAPIEndpoint {
     }
 
     private func take(_ body: ArraySlice<UInt8>) {
-        var endpoint = self
-        let fields = request.head.fields
-        if let method,
-            JavacentDialect.matches(userAgent: fields.first("user-agent"), contentType: fields.first("content-type"))
-        {
-            endpoint.javacent = JavacentDialect(method, body: Array(body))
+        guard let method, isFromJavaLibrary, let javacent = JavacentDialect(method, body: Array(body)) else {
+            // A closure with a single reference needs no allocation.
+            return call(body, ServerAPIResponder(request: request)) { [request] in
+                ServerAPIResponder(request: request).answer($0)
+            }
         }
-        endpoint.call(endpoint.javacent?.body[...] ?? body)
+        let responder = ServerAPIResponder(request: request, javacent: javacent)
+        call(javacent.body[...], responder, then: responder.answer)
     }
 
-    private func call(_ body: ArraySlice<UInt8>) {
+    private var isFromJavaLibrary: Bool {
+        guard let userAgent = request.head.fields.first("user-agent") else { return false }
+        return JavacentDialect.matches(userAgent: userAgent, contentType: request.head.fields.first("content-type"))
+    }
+
+    private func call(
+        _ body: ArraySlice<UInt8>,
+        _ responder: ServerAPIResponder,
+        then done: @escaping (ServerCalls.Outcome) -> Void
+    ) {
+        let edge = edge
         let call: ServerCall
         do throws(BodyRefusal) {
-            if let publish = try binaryPublish(of: body) {
+            if method == .publish, request.head.rawQuery != nil, let publish = try binaryPublish(of: body) {
                 call = .publish(publish)
             } else if let method {
                 call = try ServerAPI.decode(method, body, limits: edge.protocolLimits)
@@ -70,57 +79,27 @@ struct ServerAPIEndpoint {
             }
         } catch {
             // Centrifugo also answers invalid JSON with an HTTP status.
-            return refuseInvalid(error.error, inBody: error.isJSON && wantsErrorsInBody)
+            return responder.refuseInvalid(error.error, inBody: error.isJSON && responder.wantsErrorsInBody)
         }
         // A backend that relies on the status must notice a malformed command, and be able to resend the whole batch.
-        if case .batch(let calls, _) = call, !wantsErrorsInBody {
-            for case .invalid(let error) in calls { return refuseInvalid(error, inBody: false) }
+        if case .batch(let calls, _) = call, !responder.wantsErrorsInBody {
+            for case .invalid(let error) in calls { return responder.refuseInvalid(error, inBody: false) }
         }
         var identity = Identity(key: key)
         let isAudited = edge.configuration.audit != nil || edge.configuration.denials != nil
         if !hasKey || isAudited || edge.namespaces.haveRates || edge.diagnostics.publishes != nil {
             identity.address = request.clientAddress
         }
-        request.call(call, by: identity, then: answer)
+        request.call(call, by: identity, then: done)
     }
 
     /// Reads `/api/publish?channel=…`, whose body is the payload itself. Returns nil for any other request.
-    private func binaryPublish(of body: ArraySlice<UInt8>) throws(BodyRefusal) -> PublishRequest? {
+    @inline(never) private func binaryPublish(of body: ArraySlice<UInt8>) throws(BodyRefusal) -> PublishRequest? {
         let head = request.head
-        guard method == .publish, head.rawQuery != nil, let channel = try? head.queryValue("channel"),
+        guard let channel = try? head.queryValue("channel"),
             let type = head.fields.text("content-type").flatMap({ BinaryType($0) })
         else { return nil }
         let key = head.fields.first("idempotency-key") ?? []
         return try type.publish(body, to: channel[...], idempotencyKey: key, limits: edge.protocolLimits)
-    }
-
-    private func answer(_ outcome: ServerCalls.Outcome) {
-        switch outcome {
-        case .success(let result):
-            var body: [UInt8] = []
-            ServerAPI.append(result, to: &body)
-            request.respond(.ok, body: javacent?.trim(body) ?? body)
-        case .failure(let failure): fail(failure.status, failure.error, inBody: wantsErrorsInBody)
-        }
-    }
-
-    /// Centrifugo's client libraries only read an error's code and message if the status is 200.
-    private var wantsErrorsInBody: Bool {
-        (edge.configuration.apiErrorsInBody || APIKey(request.head)?.isCentrifugo == true)
-            && request.head.fields.text("x-centrifugo-error-mode") != "transport"
-    }
-
-    private func refuseInvalid(_ error: ClientError, inBody: Bool) {
-        edge.metrics.invalidCalls += 1
-        edge.diagnostics.refused(client: request.clientAddress, "HTTP API: \(error.message)")
-        fail(.badRequest, error, inBody: inBody)
-    }
-
-    private func fail(_ status: HTTPStatus, _ error: ClientError, inBody: Bool) {
-        edge.metrics.refusedByStatus[status.rawValue, default: 0] += 1
-        var body: [UInt8] = []
-        ServerAPI.appendError(error, to: &body)
-        let headers: HTTPHeaders = status == .tooManyRequests ? [("Retry-After", "1")] : []
-        request.respond(inBody ? .ok : status, headers: headers, body: javacent?.trim(body) ?? body)
     }
 }
