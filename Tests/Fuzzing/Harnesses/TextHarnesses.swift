@@ -23,7 +23,11 @@ extension Harness {
         switch try scanner.peek() {
         case UInt8(ascii: "{"):
             try scanner.enterObject()
-            while try scanner.nextMember() != nil { try walk(&scanner) }
+            while let token = try scanner.nextMember() {
+                let name = MemberName(token, scanner, ignoresCase: true)
+                precondition(name.matches(name.text), "a name matches its own text")
+                try walk(&scanner)
+            }
         case UInt8(ascii: "["):
             try scanner.enterArray()
             while try scanner.nextElement() { try walk(&scanner) }

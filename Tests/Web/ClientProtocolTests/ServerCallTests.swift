@@ -33,6 +33,31 @@ import Testing
     }
 
     @Test(
+        "a publish that is refused in the middle of a batch leaves the commands around it intact",
+        arguments: [
+            (#"{"publish":{"channel":1,"data":1}}"#, "commands[1].publish: channel must be"),
+            (#"{"publish":{"channel":"a","data":1,"data":2}}"#, "commands[1].publish: line 1, column 25: this field"),
+            (#"{"publish":{"channel":"a","data":1},"history":{}}"#, "commands[1]: a command must have exactly one"),
+            (#"{"publish":[1]}"#, "commands[1].publish: the body must be a JSON object"),
+            ("7", "commands[1]: the body must be a JSON object"),
+        ]
+    )
+    func refusalInBatch(_ command: String, _ start: String) throws {
+        let publish = #"{"channel":"a","data":{"b":[1]}}"#
+        let batch = #"{"commands":[{"Publish":\#(publish)},\#(command),{"publish":\#(publish),"id":3}]}"#
+        let steps = try ServerAPI.decode(.batch, slice(batch)).steps
+        let valid = try ServerAPI.decode(.publish, slice(publish))
+        #expect(steps.count == 3 && steps.first == valid && steps.last == valid)
+        #expect(problem(.batch, batch).hasPrefix(start), "\(problem(.batch, batch))")
+    }
+
+    @Test("invalid JSON in a publish refuses its whole batch")
+    func brokenBatch() {
+        let batch = #"{"commands":[{"publish":{"channel":"a","data":x}}]}"#
+        #expect(problem(.batch, batch).hasPrefix("line 1, column 47: unexpected"))
+    }
+
+    @Test(
         "an invalid body is refused with the location of the error",
         arguments: [
             (ServerMethod.broadcast, #"{"data":1}"#, "channels is missing"),
