@@ -99,4 +99,6 @@ package enum FeatureLevel {
     @inlinable package static var plainChannels: UInt16 { 7 }
     /// RESTORE judges a dump of any RDB version by its type, and reads the short back lengths of listpacks.
     @inlinable package static var anyRDBVersion: UInt16 { 7 }
+    /// A relay can ask for the last messages of a room without knowing its head.
+    @inlinable package static var lastMessages: UInt16 { 7 }
 }

@@ -252,13 +252,7 @@ package final class Hub {
         case .listening(let room, let head):
             registrations.confirmListening(room, head: head)
             queue.proceed()
-        case .fetched(let token, let room, .success(let reply)) where acceptsOperations && !reply.publications.isEmpty:
-            // Later messages may overtake such a page, as they do on the links between nodes.
-            budget.perform(.replies) { [unowned self] _ in
-                fetched(.success(reply), of: room, number: token)
-                return WorkBudget.units(replying: reply.publications)
-            }
-        case .fetched(let token, let room, let result): fetched(result, of: room, number: token)
+        case .fetched(let token, let room, let result): receive(result, of: room, number: token)
         case .resumed(let room, let epoch, let next):
             if !classChanges.recover(room, epoch: epoch, upTo: next) { delivery.resume(room, epoch: epoch, next: next) }
         case .roomReset(let room, let change): registrations.restart(room, change)
@@ -292,15 +286,28 @@ package final class Hub {
         context.emit(.received(token, result))
     }
 
-    private func fetched(_ result: Result<FetchReply, RequestError>, of room: RoomName, number: UInt64) {
-        var result = result
-        if case .success(var reply) = result, !reply.lineage.isEmpty {
-            reply.lineage.mark(&reply.publications)
-            result = .success(reply)
+    private func receive(_ result: Result<FetchReply, RequestError>, of room: RoomName, number: UInt64) {
+        guard case .success(var reply) = result, !reply.publications.isEmpty else {
+            return fetched(result, of: room, number: number)
         }
-        if catchUp.receive(result, number: number) { return }
+        if !reply.lineage.isEmpty { reply.lineage.mark(&reply.publications) }
+        let units = WorkBudget.units(replying: reply.publications)
+        let page = Result<FetchReply, RequestError>.success(consume reply)
+        guard acceptsOperations else { return fetched(page, of: room, number: number) }
+        // Later messages may overtake such a page, as they do on the links between nodes.
+        if budget.performNow(.replies, units: units, { fetched(page, of: room, number: number) }) { return }
+        budget.enqueue(.replies) { [unowned self] _ in
+            fetched(page, of: room, number: number)
+            return units
+        }
+    }
+
+    private func fetched(_ result: Result<FetchReply, RequestError>, of room: RoomName, number: UInt64) {
+        if historyQueries.receive(result, of: room, number: number) || catchUp.receive(result, number: number) {
+            return
+        }
         if starts.receive(result, number: number) { return queue.proceed() }
-        if !classChanges.receive(result, number: number) { historyQueries.receive(result, of: room, number: number) }
+        _ = classChanges.receive(result, number: number)
     }
 
     // MARK: Sessions

@@ -61,6 +61,8 @@ package enum RoomRequest: Sendable {
         package var author = Author.unknown
         /// Nil unless messages are read folded.
         package var foldOrder: FoldOrder?
+        /// With `from` 0: an owner that can should add these messages to the head.
+        package var last: LastMessages?
         /// The answer is not needed after this time.
         package var deadline = Instant.distantFuture
 

@@ -245,6 +245,8 @@ package struct FetchRequest: Equatable, Sendable {
     package var subscribers: UInt32
     /// With `register`: all of these are Redis clients, which are given no position. Since feature level 7.
     package var onlyListens = false
+    /// The messages to read instead of `from` and `limit`. Since feature level 7.
+    package var last: LastMessages?
 
     package init(
         partition: PartitionID,

@@ -19,9 +19,9 @@ struct FetchQueue {
 
     /// Returns false if the read should be sent now. A read of the head is cheap, and one with a deadline cannot wait.
     mutating func hold(_ fetch: RoomRequest.Fetch, hub: Int, inFlight: Int, at now: Instant) -> Bool {
-        guard fetch.limit > 0, fetch.deadline == .distantFuture, inFlight >= FetchQueue.window || !isEmpty else {
-            return false
-        }
+        guard inFlight >= FetchQueue.window || !isEmpty, fetch.limit > 0 || fetch.last != nil,
+            fetch.deadline == .distantFuture
+        else { return false }
         rows.append((fetch, hub, now))
         return true
     }

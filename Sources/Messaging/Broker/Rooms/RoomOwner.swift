@@ -289,7 +289,7 @@ final class RoomOwner: Owner {
         }
         let count = effects.count
         effects.takeEach { effect in
-            switch consume effect {
+            switch effect {
             case .published(let relay, let sequence, let room, let outcome, let publication):
                 var result = PublishedResults.Result(sequence: sequence, outcome: outcome)
                 if let publication, case .appended(let position) = outcome {
@@ -482,11 +482,17 @@ final class RoomOwner: Owner {
 
     func receive(_ request: FetchRequest, from node: NodeID) {
         context.counters.fetches += 1
-        guard request.linearizable else { return answer(request, to: node) }
+        guard request.linearizable, !isKnownCurrent else { return answer(request, to: node) }
         guard reads.count < context.settings.pendingFetches else {
             return context.send(request.reply(.busy), to: node)
         }
         if !confirm(.history(request), for: node) { context.send(request.reply(.notOwner(nil)), to: node) }
+    }
+
+    /// Whether the state has every acknowledged write without asking anybody: this is the only voter, and has applied
+    /// all that it has committed.
+    private var isKnownCurrent: Bool {
+        replica.raft.leadsAlone && replica.raft.appliedIndex >= replica.raft.commitIndex
     }
 
     /// Asks a majority whether this replica still leads. Returns false if it knows that it does not.
@@ -560,14 +566,15 @@ final class RoomOwner: Owner {
         if request.register || isOtherEpoch { reply.continuedEpochs = withState { $0.continuedEpochs(of: room) } }
         if request.register, isOtherEpoch { reply.lineage = withState { $0.lineage(of: room) } }
         if !audience.hasListeners(room) { expectedReaders.add(room, at: now) }
-        let limit = min(Int(request.limit), context.settings.historyLimit)
         if request.foldOrder != nil, !isOtherEpoch {
             return foldedReads.answer(request, with: reply, at: time, to: node)
         }
-        guard request.from > 0, request.from < head.next, request.limit > 0, !isOtherEpoch else {
+        let last = request.last?.offsets(in: head)
+        let (start, wanted) = last.map { ($0.lowerBound, $0.count) } ?? (request.from, Int(request.limit))
+        guard start > 0, start < head.next, wanted > 0, !isOtherEpoch else {
             return context.send(.fetched(reply), to: node)
         }
-        let from = max(request.from, head.first)
+        let (from, limit) = (max(start, head.first), min(wanted, context.settings.historyLimit))
         reply.lineage = withState { $0.lineage(of: room) }
         let maxBytes = context.settings.fetchBytes
         switch withState({ $0.read(room, from: from, limit: limit, maxBytes: maxBytes, at: readsHeld ? 0 : time) }) {

@@ -23,7 +23,7 @@ final class RoomRelay: Relay {
     private enum Question {
         /// Registers a room. It is never repeated: `RelayedRooms` makes a new one.
         case registration(RoomName)
-        case fetch(FetchRequest, hub: Int, RoomRequest.Fetch)
+        case fetch(RoomRequest.Fetch, hub: Int)
         /// Answered when the owner has noted the room's number of subscribers. The number is read each time the request
         /// is sent, because an older one would overwrite what the owner has learned since.
         case counts(RoomName, hub: Int, token: UInt64)
@@ -39,6 +39,13 @@ final class RoomRelay: Relay {
         case receipt
 
         var isRegistration: Bool { if case .registration = self { true } else { false } }
+        /// Whether a `FetchReply` answers it.
+        var isRead: Bool {
+            switch self {
+            case .registration, .fetch: true
+            default: false
+            }
+        }
         /// Repeating the request would publish a second message.
         var isSentOnce: Bool {
             switch self {
@@ -370,13 +377,13 @@ final class RoomRelay: Relay {
             let error = isDegraded ? RequestError.noQuorum : .busy
             return context.notify(.fetched(token: fetch.token, fetch.room, .failure(error)), to: hub)
         }
-        if !fetchQueue.hold(fetch, hub: hub, inFlight: requests.count, at: now) { send(fetch, hub: hub) }
+        if !fetchQueue.hold(fetch, hub: hub, inFlight: requests.count, at: now) { ask(fetch, hub: hub) }
     }
 
     private func sendQueuedFetches() {
-        guard !isSendingQueued else { return }
+        guard !fetchQueue.isEmpty, !isSendingQueued else { return }
         isSendingQueued = true
-        while let row = fetchQueue.takeNext(inFlight: requests.count) { send(row.fetch, hub: row.hub) }
+        while let row = fetchQueue.takeNext(inFlight: requests.count) { ask(row.fetch, hub: row.hub) }
         isSendingQueued = false
     }
 
@@ -386,10 +393,12 @@ final class RoomRelay: Relay {
         }
     }
 
-    private func send(_ fetch: RoomRequest.Fetch, hub: Int) {
+    private func ask(_ fetch: RoomRequest.Fetch, hub: Int) { ask(.fetch(fetch, hub: hub), until: fetch.deadline) }
+
+    private func request(for fetch: RoomRequest.Fetch, token: UInt64) -> FetchRequest {
         var request = FetchRequest(
             partition: partition,
-            token: 0,
+            token: token,
             room: fetch.room,
             register: false,
             linearizable: fetch.linearizable,
@@ -400,24 +409,30 @@ final class RoomRelay: Relay {
         )
         request.author = fetch.author
         request.foldOrder = fetch.foldOrder
+        if context.featureLevel >= FeatureLevel.lastMessages { request.last = fetch.last }
         CursorStarts.announceSupport(in: &request)
-        ask(.fetch(request, hub: hub, fetch), until: fetch.deadline)
+        return request
     }
 
     /// Sends a request to the owner as soon as there is one, and repeats it until it is answered.
     private func ask(_ question: Question, until deadline: Instant? = nil) {
         let usual = now + context.settings.requestTimeout
-        send(request: requests.add(question, until: min(deadline ?? usual, usual), atMost: deadline))
+        let sentAt: Instant? = owner == nil ? nil : now
+        let token = requests.add(question, until: min(deadline ?? usual, usual), atMost: deadline, sentAt: sentAt)
+        if let owner { send(question, token: token, to: owner) }
     }
 
-    /// Sends a kept request if there is an owner. An owner on this shard answers within the call.
+    /// Sends a kept request if there is an owner.
     private func send(request token: UInt64) {
         guard let owner, let question = requests[token] else { return }
         requests.noteSent(token, at: now)
+        send(question, token: token, to: owner)
+    }
+
+    /// An owner on this shard may answer within the call.
+    private func send(_ question: Question, token: UInt64, to owner: NodeID) {
         switch question {
-        case .fetch(var request, _, _):
-            request.token = token
-            context.send(.fetch(request), to: owner)
+        case .fetch(let fetch, _): context.send(.fetch(request(for: fetch, token: token)), to: owner)
         case .counts(let name, _, _):
             let count = SubscriberCount(room: name, count: UInt32(clamping: rooms.subscribers(of: name)))
             context.send(.subscribers(partition, token: token, [count]), to: owner)
@@ -460,30 +475,26 @@ final class RoomRelay: Relay {
 
     func receive(_ reply: FetchReply, from node: NodeID) {
         guard owner == node else { return }
-        switch requests[reply.token] {
-        case .registration?:
-            requests.remove(reply.token)
-            rooms.registrationAnswered(by: reply)
-        // An owner on this shard answers a registration before it is kept.
-        case nil: rooms.registrationAnswered(by: reply)
-        case .fetch(_, let hub, let fetch)?:
-            if case .notOwner = reply.status { return requests.noteUnsent(reply.token) }
-            requests.remove(reply.token)
-            if reply.status == .ok { rooms.noteEpoch(reply.head.epoch, of: reply.room) }
-            let result: Result<FetchReply, RequestError> =
-                switch reply.status {
-                case .ok: .success(reply)
-                case .tooManyCursors: .failure(.tooManyCursors)
-                case .noMemory: .failure(.noMemory(.cursor))
-                case .busy, .notOwner: .failure(.busy)
-                }
-            context.notify(.fetched(token: fetch.token, fetch.room, result), to: hub)
-            guard reply.status == .ok else { return }
-            requests.noteServed(reply.token)
-            fetchQueue.noteAnswer(inFlight: requests.count, at: now)
-            sendQueuedFetches()
-        default: break
+        if case .notOwner = reply.status, case .fetch? = requests[reply.token] {
+            return requests.noteUnsent(reply.token)
         }
+        // An owner on this shard answers a registration before it is kept.
+        guard case .fetch(let fetch, let hub)? = requests.take(reply.token, if: { $0.isRead }) else {
+            return rooms.registrationAnswered(by: reply)
+        }
+        if reply.status == .ok { rooms.noteEpoch(reply.head.epoch, of: reply.room) }
+        let result: Result<FetchReply, RequestError> =
+            switch reply.status {
+            case .ok: .success(reply)
+            case .tooManyCursors: .failure(.tooManyCursors)
+            case .noMemory: .failure(.noMemory(.cursor))
+            case .busy, .notOwner: .failure(.busy)
+            }
+        context.notify(.fetched(token: fetch.token, fetch.room, result), to: hub)
+        guard reply.status == .ok else { return }
+        requests.noteServed(reply.token)
+        fetchQueue.noteAnswer(inFlight: requests.count, at: now)
+        sendQueuedFetches()
     }
 
     /// Fails a request. Registrations are not failed; they wait for the next owner.
@@ -493,7 +504,7 @@ final class RoomRelay: Relay {
         switch question {
         case .registration: break
         case .receipt: endReceiptWait()
-        case .fetch(_, let hub, let fetch):
+        case .fetch(let fetch, let hub):
             context.notify(.fetched(token: fetch.token, fetch.room, .failure(error)), to: hub)
         case .announce(let hub, let request): context.notify(.received(request, .failure(error)), to: hub)
         case .offer(let offer): context.notify(.received(offer.token, .failure(error)), to: offer.hub)

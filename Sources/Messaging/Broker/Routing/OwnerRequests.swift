@@ -12,7 +12,7 @@ struct OwnerRequests<Question> {
         var sentAt: Instant?
     }
 
-    private var rows: [UInt64: Row] = [:]
+    private var rows: [QuickKey: Row] = [:]
     private var nextToken: UInt64
     /// The oldest request that `noteServed` has named since the last `postpone`.
     private var oldestServed: UInt64?
@@ -24,13 +24,19 @@ struct OwnerRequests<Question> {
 
     var count: Int { rows.count }
     /// Oldest first, so that iterations do not depend on the hash order.
-    var tokens: [UInt64] { rows.isEmpty ? [] : rows.keys.sorted() }
+    var tokens: [UInt64] { rows.isEmpty ? [] : rows.keys.map(\.value).sorted() }
     var isEmpty: Bool { rows.isEmpty }
-    subscript(token: UInt64) -> Question? { rows[token]?.question }
+    subscript(token: UInt64) -> Question? { rows[QuickKey(token)]?.question }
 
-    mutating func add(_ question: Question, until deadline: Instant, atMost limit: Instant? = nil) -> UInt64 {
+    /// - Parameter sentAt: nil unless the caller sends the request now.
+    mutating func add(
+        _ question: consuming Question,
+        until deadline: Instant,
+        atMost limit: Instant? = nil,
+        sentAt: Instant? = nil
+    ) -> UInt64 {
         let token = newToken()
-        rows[token] = Row(question: question, deadline: deadline, limit: limit ?? deadline)
+        rows[QuickKey(token)] = Row(question: question, deadline: deadline, limit: limit ?? deadline, sentAt: sentAt)
         return token
     }
 
@@ -42,10 +48,18 @@ struct OwnerRequests<Question> {
 
     /// Adds a request without a deadline that has just been sent.
     mutating func keep(_ question: Question, as token: UInt64, at now: Instant) {
-        rows[token] = Row(question: question, deadline: .distantFuture, limit: .distantFuture, sentAt: now)
+        rows[QuickKey(token)] = Row(question: question, deadline: .distantFuture, limit: .distantFuture, sentAt: now)
     }
 
-    mutating func remove(_ token: UInt64) { rows[token] = nil }
+    mutating func remove(_ token: UInt64) { rows[QuickKey(token)] = nil }
+
+    /// Removes and returns the request if `isAnswered` says so.
+    @inline(__always)
+    mutating func take(_ token: UInt64, if isAnswered: (borrowing Question) -> Bool) -> Question? {
+        guard !rows.isEmpty, let index = rows.index(forKey: QuickKey(token)), isAnswered(rows.values[index].question)
+        else { return nil }
+        return rows.remove(at: index).value.question
+    }
 
     mutating func noteServed(_ token: UInt64) { oldestServed = min(token, oldestServed ?? token) }
 
@@ -55,7 +69,7 @@ struct OwnerRequests<Question> {
         guard let served = oldestServed.take() else { return }
         var row = rows.startIndex
         while row != rows.endIndex {
-            if rows.keys[row] > served { rows.values[row].deadline = min(deadline, rows.values[row].limit) }
+            if rows.keys[row].value > served { rows.values[row].deadline = min(deadline, rows.values[row].limit) }
             row = rows.index(after: row)
         }
     }
@@ -64,19 +78,21 @@ struct OwnerRequests<Question> {
     func tokensNeedingCare(staleAfter timeout: Interval, at now: Instant) -> [UInt64] {
         var found: [UInt64] = []
         for (token, row) in rows where row.deadline <= now || row.sentAt.map({ now - $0 > timeout }) ?? true {
-            found.append(token)
+            found.append(token.value)
         }
         return found.sorted()
     }
 
-    func isSent(_ token: UInt64) -> Bool { rows[token]?.sentAt != nil }
+    func isSent(_ token: UInt64) -> Bool { rows[QuickKey(token)]?.sentAt != nil }
     /// The request was sent more than `timeout` ago and is not answered.
     func isStale(_ token: UInt64, after timeout: Interval, at now: Instant) -> Bool {
-        rows[token]?.sentAt.map { now - $0 > timeout } ?? false
+        rows[QuickKey(token)]?.sentAt.map { now - $0 > timeout } ?? false
     }
-    func isOverdue(_ token: UInt64, at now: Instant) -> Bool { rows[token].map { $0.deadline <= now } ?? false }
+    func isOverdue(_ token: UInt64, at now: Instant) -> Bool {
+        rows[QuickKey(token)].map { $0.deadline <= now } ?? false
+    }
 
-    mutating func noteSent(_ token: UInt64, at now: Instant) { rows[token]?.sentAt = now }
+    mutating func noteSent(_ token: UInt64, at now: Instant) { rows[QuickKey(token)]?.sentAt = now }
     /// Marks the request to be sent again.
-    mutating func noteUnsent(_ token: UInt64) { rows[token]?.sentAt = nil }
+    mutating func noteUnsent(_ token: UInt64) { rows[QuickKey(token)]?.sentAt = nil }
 }

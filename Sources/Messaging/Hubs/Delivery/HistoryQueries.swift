@@ -1,22 +1,24 @@
 import Primitives
 import Rooms
 
-/// Answers clients' requests for the history of a room. Owners only read their logs forwards, so a query in reverse
-/// order first looks up the head of the room, and then reads the range that ends there.
+/// Answers clients' requests for the history of a room.
+///
+/// A query in reverse order asks for the head of the room and its `LastMessages`. Redis and older owners only answer
+/// with the head, and the query then reads the range that ends there.
 final class HistoryQueries {
     private enum Step {
         case forwards(RoomRequest.Fetch)
         /// Reads on in the room's current epoch, which continues the client's.
         case continuing(epoch: UInt64)
-        /// Looks up the head of the room for a query in reverse order.
-        case head(limit: Int, before: UInt64?)
+        /// Begins a query in reverse order.
+        case last(LastMessages)
         /// Reads the messages just before `end`.
         case backwards(end: UInt64)
     }
 
     private let context: HubContext
     private let router: RequestRouter
-    private var inFlight: [UInt64: (token: RequestToken, step: Step)] = [:]
+    private var inFlight: [QuickKey: (token: RequestToken, step: Step)] = [:]
 
     init(context: HubContext, router: RequestRouter) {
         self.context = context
@@ -32,7 +34,7 @@ final class HistoryQueries {
         isFolded: Bool = false,
         for consumer: [UInt8] = []
     ) {
-        guard context.policy(for: room).deliveryClass.isLogged else {
+        guard context.stores(room) else {
             return context.emit(.history(token, room, .failure(.notStored)))
         }
         let limit = min(max(limit, 0), context.settings.historyLimit)
@@ -49,31 +51,27 @@ final class HistoryQueries {
             if reverse { (request.from, request.limit) = (since?.offset ?? .max, UInt32(limit)) }
             return send(request, for: token, step: .forwards(request))
         }
-        let step = limit > 0 && reverse ? Step.head(limit: limit, before: since?.offset) : .forwards(request)
-        send(request, for: token, step: step)
+        guard limit > 0, reverse else { return send(request, for: token, step: .forwards(request)) }
+        let last = LastMessages(limit: UInt32(limit), before: since?.offset ?? .max)
+        request.last = last
+        send(request, for: token, step: .last(last))
     }
 
-    /// Ignores a reply that is not for one of these queries.
-    func receive(_ result: Result<FetchReply, RequestError>, of room: RoomName, number: UInt64) {
-        guard let (token, step) = inFlight.removeValue(forKey: number) else { return }
+    /// Returns false if the reply is not for one of these queries.
+    func receive(_ result: Result<FetchReply, RequestError>, of room: RoomName, number: UInt64) -> Bool {
+        guard !inFlight.isEmpty, let (token, step) = inFlight.removeValue(forKey: QuickKey(number)) else {
+            return false
+        }
         switch result {
         case .success(let reply): proceed(token, room: room, after: step, with: reply)
         case .failure(let error): context.emit(.history(token, room, .failure(error)))
         }
+        return true
     }
 
     private func proceed(_ token: RequestToken, room: RoomName, after step: Step, with reply: FetchReply) {
-        func read(from: UInt64, before end: UInt64) {
-            let request = RoomRequest.Fetch(
-                partition: reply.partition,
-                room: room,
-                epoch: reply.head.epoch,
-                from: from,
-                limit: UInt32(end - from)
-            )
-            send(request, for: token, step: .backwards(end: end))
-        }
         var publications = reply.publications
+        var reversedBefore: UInt64?
         var continuesFormerEpoch = false
         let mayBePlainChannel = router.mayBePlainChannel(room)
         switch step {
@@ -95,17 +93,19 @@ final class HistoryQueries {
             // The epoch has changed once more in the meantime.
             guard epoch == reply.head.epoch else { return context.emit(.history(token, room, .failure(.busy))) }
             continuesFormerEpoch = true
-        case .head(let limit, let before):
-            let end = min(before ?? reply.head.next, reply.head.next)
-            let from = max(reply.head.first, end > UInt64(limit) ? end - UInt64(limit) : 1)
-            if from < end { return read(from: from, before: end) }
-        case .backwards(let end):
+        case .last(let last):
+            let offsets = last.offsets(in: reply.head)
+            if publications.isEmpty, !offsets.isEmpty { return read(offsets, of: room, after: reply, for: token) }
+            reversedBefore = offsets.upperBound
+        case .backwards(let end): reversedBefore = end
+        }
+        if let end = reversedBefore {
             // If messages before `end` have expired, the reply contains later ones instead.
-            publications.removeAll { $0.offset >= end }
-            if let last = publications.last, last.offset + 1 < end {
+            while let last = publications.last?.offset, last >= end { publications.removeLast() }
+            if let last = publications.last?.offset, last + 1 < end {
                 // The reply was truncated at its size limit, and it starts with the oldest messages. For example, it
                 // may contain only the first 18 of 200 large messages. Then the last 18 are read instead.
-                return read(from: end - UInt64(publications.count), before: end)
+                return read((end - UInt64(publications.count))..<end, of: room, after: reply, for: token)
             }
             publications.reverse()
         }
@@ -119,10 +119,20 @@ final class HistoryQueries {
         context.emit(.history(token, room, .success(history)))
     }
 
-    private func send(_ request: RoomRequest.Fetch, for token: RequestToken, step: Step) {
-        var request = request
+    private func read(_ offsets: Range<UInt64>, of room: RoomName, after reply: FetchReply, for token: RequestToken) {
+        let request = RoomRequest.Fetch(
+            partition: reply.partition,
+            room: room,
+            epoch: reply.head.epoch,
+            from: offsets.lowerBound,
+            limit: UInt32(offsets.count)
+        )
+        send(request, for: token, step: .backwards(end: offsets.upperBound))
+    }
+
+    private func send(_ request: consuming RoomRequest.Fetch, for token: RequestToken, step: consuming Step) {
         request.token = context.nextNumber()
-        inFlight[request.token] = (token, step)
+        inFlight[QuickKey(request.token)] = (token, step)
         router.fetch(request)
     }
 }

@@ -54,8 +54,21 @@ package final class WorkBudget {
 
     /// Runs the job immediately if the share allows it and no other job comes first. Otherwise the job waits.
     package func perform(_ share: Share, _ job: @escaping Job) {
-        guard allows(share), waiting[share.rawValue].isEmpty, !isRunning else { return enqueue(share, job) }
-        run(job, share)
+        if isFree(share) { run(share, job) } else { enqueue(share, job) }
+    }
+
+    /// Runs a job of a known size unless it would have to wait. Unlike `perform`, this needs no closure on the heap.
+    package func performNow(_ share: Share, units: Int, _ job: () -> Void) -> Bool {
+        guard isFree(share) else { return false }
+        run(share) { _ in
+            job()
+            return units
+        }
+        return true
+    }
+
+    private func isFree(_ share: Share) -> Bool {
+        allows(share) && !isRunning && (waitingCount == 0 || waiting[share.rawValue].isEmpty)
     }
 
     /// Like `perform`, but the job never runs within this call.
@@ -68,11 +81,11 @@ package final class WorkBudget {
     package func runNext(_ share: Share) -> Bool {
         guard !isRunning, let job = waiting[share.rawValue].popFirst() else { return false }
         waitingCount -= 1
-        run(job, share)
+        run(share, job)
         return true
     }
 
-    private func run(_ job: Job, _ share: Share) {
+    private func run(_ share: Share, _ job: Job) {
         isRunning = true
         let units = job(max(1, left[share.rawValue]))
         isRunning = false

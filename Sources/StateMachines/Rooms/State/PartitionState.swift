@@ -674,9 +674,8 @@ package struct PartitionState: Sendable {
     /// The head of a room at `time`, which may be later than the log's time. Leaves out expired messages even if no
     /// entry has removed them yet (see `Room.firstUnexpired`).
     package func head(of room: RoomName, at time: Timestamp) -> RoomHead {
-        var head = head(of: room)
-        if let slot = roomIndex[room] { head.first = rooms[slot].firstUnexpired(at: time) }
-        return head
+        guard let slot = roomIndex[room] else { return head(of: room) }
+        return RoomHead(epoch: rooms[slot].epoch, first: rooms[slot].firstUnexpired(at: time), next: rooms[slot].next)
     }
 
     /// Messages of the room with an earlier timestamp have expired at `time`.

@@ -9,6 +9,8 @@ extension HistoryRequest {
     func select(from page: HistoryResult) -> [Publication] {
         if offset > 0 { return page.publications.filter { $0.offset == offset && !$0.isBookkeeping } }
         let filter = try? self.filter?.get()
+        let all = page.publications
+        if filter == nil, all.count <= limit ?? .max, !all.contains(where: { $0.isBookkeeping }) { return all }
         var selected: [Publication] = []
         selected.reserveCapacity(min(page.publications.count, limit ?? .max))
         for publication in page.publications where selected.count < limit ?? .max {
