@@ -18,15 +18,14 @@ struct HTTPHeadScanner: Sendable {
 
     /// Returns nil if the head is not complete. `buffer` starts with the head, and has at least the bytes of the last
     /// call.
-    mutating func scan(_ buffer: UnsafeRawBufferPointer) throws(HTTPError) -> Outline? {
+    mutating func scan(_ buffer: ByteRun) throws(HTTPError) -> Outline? {
         let bytes = buffer.part(0, min(buffer.count, byteLimit))
         var (index, lines) = (scanned, lineCount)
         while true {
             index = bytes.searchForControl(from: index)
             guard index < bytes.count else { break }
             guard bytes[index] == Octet.carriageReturn else {
-                guard bytes[index] != Octet.lineFeed else { throw .bareLineBreak }
-                guard Octet.isBlank(bytes[index]) else { throw .controlCharacter }
+                try HTTPHeadScanner.check(control: bytes[index])
                 index &+= 1
                 continue
             }
@@ -45,5 +44,11 @@ struct HTTPHeadScanner: Sendable {
             throw lines > 0 ? .headTooLarge(limit: byteLimit) : .targetTooLong(limit: byteLimit)
         }
         return nil
+    }
+
+    /// Not inlined, so that a line's end takes one comparison instead of a jump through a table.
+    @inline(never)
+    private static func check(control byte: UInt8) throws(HTTPError) {
+        guard Octet.isBlank(byte) else { throw byte == Octet.lineFeed ? .bareLineBreak : .controlCharacter }
     }
 }

@@ -10,7 +10,7 @@ struct HTTPRequestLine: Sendable {
     var minorVersion: Int { isVersion1 ? 1 : 0 }
 
     /// - Parameter end: the index of the carriage return that ends the line.
-    init(_ head: UnsafeRawBufferPointer, end: Int) throws(HTTPError) {
+    init(_ head: ByteRun, end: Int) throws(HTTPError) {
         let firstSpace = head.endOfToken(from: 0)
         var lastSpace = end &- 1
         while lastSpace > firstSpace, head[lastSpace] != 0x20 { lastSpace &-= 1 }
@@ -23,7 +23,7 @@ struct HTTPRequestLine: Sendable {
     }
 
     /// Methods are case-sensitive (RFC 9110, 9.1).
-    private static func method(_ name: UnsafeRawBufferPointer) -> HTTPMethod {
+    private static func method(_ name: ByteRun) -> HTTPMethod {
         if name.equals("GET") { return .get }
         if name.equals("POST") { return .post }
         if name.equals("HEAD") { return .head }
@@ -36,9 +36,9 @@ struct HTTPRequestLine: Sendable {
     private static func split(
         target: Range<Int>,
         of method: HTTPMethod,
-        in head: UnsafeRawBufferPointer
+        in head: ByteRun
     ) throws(HTTPError) -> (path: Range<Int>, query: Range<Int>?) {
-        typealias Block = UnsafeRawBufferPointer.Block
+        typealias Block = ByteRun.Block
         let (start, end) = (target.lowerBound, target.upperBound)
         if method == .options, head.part(start, end).equals("*") { return (target, nil) }
         let authority = head[start] == UInt8(ascii: "/") ? nil : try authority(of: target, in: head)
@@ -59,16 +59,16 @@ struct HTTPRequestLine: Sendable {
     /// Finds the host and port in a complete URL. Clients send URLs to proxies, but every server must accept them
     /// (RFC 9112, 3.2.2).
     @inline(never)
-    private static func authority(of target: Range<Int>, in head: UnsafeRawBufferPointer) throws(HTTPError)
+    private static func authority(of target: Range<Int>, in head: ByteRun) throws(HTTPError)
         -> Range<Int>
     {
         guard !target.isEmpty else { throw .malformedStartLine }
         for scheme in ["http://", "https://", "ws://", "wss://"] {
             let start = min(target.lowerBound + scheme.utf8.count, target.upperBound)
-            guard scheme.withBytes(head.part(target.lowerBound, start).equalsIgnoringCase) else { continue }
-            let host = head[start..<target.upperBound].prefix { $0 != UInt8(ascii: "/") && $0 != UInt8(ascii: "?") }
+            guard scheme.withRun(head.part(target.lowerBound, start).equalsIgnoringCase) else { continue }
+            let host = (start..<target.upperBound).prefix { !"/?".utf8.contains(head[$0]) }
             guard !host.isEmpty else { throw .malformedStartLine }
-            return host.indices
+            return host
         }
         throw .unsupportedTarget
     }
@@ -76,9 +76,9 @@ struct HTTPRequestLine: Sendable {
 
 enum HTTPVersion {
     /// 0 or 1, from `HTTP/1.0` or `HTTP/1.1`.
-    static func minor(_ bytes: UnsafeRawBufferPointer) throws(HTTPError) -> Int {
+    static func minor(_ bytes: ByteRun) throws(HTTPError) -> Int {
         if bytes.equals("HTTP/1.1") { return 1 }
         if bytes.equals("HTTP/1.0") { return 0 }
-        throw bytes.starts(with: "HTTP/".utf8) ? .unsupportedVersion : .malformedStartLine
+        throw bytes.buffer.starts(with: "HTTP/".utf8) ? .unsupportedVersion : .malformedStartLine
     }
 }

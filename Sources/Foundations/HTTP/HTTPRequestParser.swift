@@ -25,6 +25,7 @@ package struct HTTPRequestParser: Sendable {
     /// Returns the head at the start of `buffer`, or nil if it is not complete. Each call must pass all bytes of the
     /// unfinished head again.
     package mutating func parse(_ buffer: UnsafeRawBufferPointer) throws(HTTPError) -> HTTPRequestHead? {
+        let buffer = ByteRun(buffer)
         guard let outline = try scanner.scan(buffer) else { return nil }
         let line = try HTTPRequestLine(buffer, end: outline.startLineEnd)
         let following = buffer.count - outline.byteCount

@@ -79,11 +79,11 @@ extension ByteWriter {
     @inline(never)
     private mutating func writeFieldValue(_ value: String) {
         writeLiteral(": ")
-        value.withBytes { value in
+        value.withRun { value in
             var start = 0
             while true {
                 let end = value.searchForControl(from: start)
-                writeRaw(value.part(start, end))
+                writeRaw(value.part(start, end).buffer)
                 guard end < value.count else { break }
                 writeLiteral(" ")
                 start = end &+ 1

@@ -23,12 +23,13 @@ package struct HTTPResponseParser: Sendable {
 
     /// Returns the head at the start of `buffer`, or nil if it is not complete.
     package mutating func parse(_ buffer: UnsafeRawBufferPointer) throws(HTTPError) -> HTTPResponseHead? {
+        let buffer = ByteRun(buffer)
         guard let outline = try scanner.scan(buffer) else { return nil }
         let line = buffer.part(0, outline.startLineEnd)
         guard line.count >= 12, line[8] == 0x20, line.count == 12 || line[12] == 0x20 else { throw .malformedStartLine }
         _ = try HTTPVersion.minor(line.part(0, 8))
         var code: UInt16 = 0
-        for byte in line[9..<12] {
+        for byte in line.buffer[9..<12] {
             guard byte >= UInt8(ascii: "0"), byte <= UInt8(ascii: "9") else { throw .malformedStartLine }
             code = code * 10 + UInt16(byte - UInt8(ascii: "0"))
         }

@@ -23,11 +23,11 @@ package enum Octet {
     }
 
     package static func equals(_ bytes: ArraySlice<UInt8>, _ text: String) -> Bool {
-        bytes.withUnsafeBytes { bytes in text.withBytes { bytes.isSame(as: $0) { $0 } } }
+        bytes.withRun { bytes in text.withRun { bytes.equals($0) } }
     }
 
     package static func equalsIgnoringCase(_ bytes: ArraySlice<UInt8>, _ text: String) -> Bool {
-        bytes.withUnsafeBytes { bytes in text.withBytes(bytes.equalsIgnoringCase) }
+        bytes.withRun { bytes in text.withRun { bytes.equalsIgnoringCase($0) } }
     }
 
     package static func trimmed(_ bytes: ArraySlice<UInt8>) -> ArraySlice<UInt8> {

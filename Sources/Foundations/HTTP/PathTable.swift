@@ -21,13 +21,11 @@ package struct PathTable: Sendable {
 
     /// Returns the position of the match, in the order of `append`.
     package func firstMatch(of path: ArraySlice<UInt8>) -> Int? {
-        path.withUnsafeBytes { path in
-            text.withUnsafeBytes { text in
+        path.withRun { path in
+            text.withRun { text in
                 entries.firstIndex { entry in
                     (entry.isPrefix ? entry.count <= path.count : entry.count == path.count)
-                        && path.part(0, entry.count).isSame(as: text.part(entry.start, entry.start &+ entry.count)) {
-                            $0
-                        }
+                        && path.part(0, entry.count).equals(text.part(entry.start, entry.start &+ entry.count))
                 }
             }
         }
