@@ -21,10 +21,13 @@ package enum WallClock {
     private static let lead = Atomic<Int64>(unknown)
     private static let unknown = Int64.min
 
-    package static func now() -> Timestamp {
+    package static func now() -> Timestamp { time(at: MonotonicClock.now()) }
+
+    /// The same for a caller that has just read the monotonic clock.
+    package static func time(at now: Instant) -> Timestamp {
         let lead = lead.load(ordering: .relaxed)
         guard lead != unknown else { return ofMachine() }
-        return Timestamp(clamping: Int64(MonotonicClock.now().nanoseconds / 1_000_000) &+ lead)
+        return Timestamp(clamping: Int64(now.nanoseconds / 1_000_000) &+ lead)
     }
 
     /// The time of the machine's own clock.

@@ -144,7 +144,7 @@ public struct FrameList: Equatable, Sendable {
         guard !frames.isEmpty else { return }
         frames.removeAll(keepingCapacity: frames.count <= 4096)
         nodes.removeAll(keepingCapacity: nodes.count <= 4096)
-        joinedLists.removeAll(keepingCapacity: true)
+        if !joinedLists.isEmpty { joinedLists.removeAll(keepingCapacity: true) }
         nodes.append(FrameNode())
     }
 }

@@ -5,6 +5,11 @@ import Sessions
 
 /// An event loop gives the web clients of its shard the time and its turns.
 extension Shard: EdgeLoop {
+    package var clocks: (now: Instant, wall: Timestamp) {
+        let now = now
+        return (now, WallClock.time(at: now))
+    }
+
     package func needsFlush(at time: Instant) {
         loop.scheduleTask(deadline: .uptimeNanoseconds(time.nanoseconds)) { self.setNeeds(.flush) }
     }

@@ -51,10 +51,7 @@ final class EdgeContext {
         metrics.latencies.follow(namespaces)
     }
 
-    func readClocks() {
-        now = loop.now
-        wall = loop.wall
-    }
+    func readClocks() { (now, wall) = loop.clocks }
 
     func setClocks(now: Instant, wall: Timestamp) {
         self.now = now

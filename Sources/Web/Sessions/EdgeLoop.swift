@@ -5,6 +5,8 @@ import Primitives
 package protocol EdgeLoop: AnyObject {
     var now: Instant { get }
     var wall: Timestamp { get }
+    /// Both at once, which may take only one reading.
+    var clocks: (now: Instant, wall: Timestamp) { get }
 
     /// The broker was called and has to be settled in this turn.
     func needsSettling()
@@ -20,6 +22,8 @@ package protocol EdgeLoop: AnyObject {
 }
 
 extension EdgeLoop {
+    package var clocks: (now: Instant, wall: Timestamp) { (now, wall) }
+
     /// For a loop whose clock stands still during a turn. It never has output left for a later one.
     package func needsFlush(at time: Instant) { needsFlush() }
 }
