@@ -255,6 +255,32 @@ private final class Quitter: ByteStreamHandler {
         try await shards.shutDown()
     }
 
+    @Test("a stream knows its peer as a number, and keeps a copy of lent bytes that have to wait")
+    func lentBytes() async throws {
+        let shards = Shards(count: 1)
+        let log = FrameEcho.Log()
+        let size = 8 << 20
+        let listener = try await Listener.open(ListenerSettings(host: "127.0.0.1", port: 0), on: shards.all) {
+            _,
+            stream in
+            #expect(stream.peerIP == IPAddress("127.0.0.1") && stream.isFromLoopback)
+            stream.proxiedAddress = try? SocketAddress(ipAddress: "2001:db8::7", port: 1)
+            #expect(stream.peerIP == IPAddress("2001:db8::7") && !stream.isFromLoopback && stream.isSocketLocal)
+            var bytes = [UInt8](repeating: 1, count: size)
+            bytes.withUnsafeMutableBytes { lent in
+                stream.send(copying: UnsafeRawBufferPointer(lent))
+                lent.initializeMemory(as: UInt8.self, repeating: 2)
+                stream.send(copying: UnsafeRawBufferPointer(rebasing: lent[..<3]))
+            }
+            return FrameEcho(stream, log)
+        }
+        let received = try RawSocket(port: listener.port).receiveExactly(size + 3)
+        let isIntact = received == [UInt8](repeating: 1, count: size) + [2, 2, 2]
+        #expect(isIntact)
+        await listener.close()
+        try await shards.shutDown()
+    }
+
     @Test("finished streams are closed after their own linger times, although their peers stay")
     func lingering() async throws {
         let shards = Shards(count: 1)

@@ -145,6 +145,25 @@ struct HTTPRequestTests {
         #expect(try parse("OPTIONS * HTTP/1.1\r\nHost: a\r\n\r\n")?.isPath("*") == true)
     }
 
+    @Test("a head keeps a short body that has arrived completely, and nothing of the next request")
+    func shortBodies() throws {
+        let head = get("Content-Length: 3")
+        #expect(try parse(head + "abcGET")?.shortBody.map(Array.init) == ascii("abc"))
+        #expect(try parse(get() + "GET")?.shortBody == [])
+        let long = get("Content-Length: 5000") + String(repeating: "a", count: 5000)
+        for text in [head + "ab", long, get("Transfer-Encoding: chunked") + "0\r\n\r\n"] {
+            let parsed = try #require(try parse(text))
+            #expect(parsed.shortBody == nil && parsed.shortBodyCount == 0)
+        }
+    }
+
+    @Test("names of the same length and initial are told apart")
+    func similarNames() throws {
+        let fields = try #require(try parse(get("X-Api-Key: 1", "X-Real-IP: 2", "X-API-KEY: 3"))).fields
+        #expect(["x-api-key", "x-real-ip", "x-missing"].map { fields.count(of: $0) } == [2, 1, 0])
+        #expect(fields.only("x-api-key") == nil && fields.only("x-real-ip").map(Array.init) == ascii("2"))
+    }
+
     @Test("credentials are read by their scheme")
     func credentials() throws {
         let head = try #require(try parse(get("Authorization: ApiKey  s3cret ")))

@@ -38,6 +38,14 @@ import Testing
         }
     }
 
+    @Test("a body that has arrived with its head is invited if the client asks, and closes the connection if unread")
+    func shortBodies() {
+        let (node, body) = (Node.quiet(), "{'channel':'a','data':1}")
+        let invited = EdgePeer(node, "POST /api/publish", withKey + ["Expect: 100-continue"], body: body)
+        invited.gets(" 100 Continue… 200 OK…'offset':1", without: "Connection: close")
+        EdgePeer(node, "OPTIONS /ws", body: body).gets(" 204 …Connection: close")
+    }
+
     @Test("browsers revalidate files, and only listed pages may send cookies")
     func files() {
         let file = StaticFile(path: "/f", type: "text/plain", body: Array("123456789".utf8))
