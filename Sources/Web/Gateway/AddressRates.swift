@@ -33,30 +33,31 @@ package final class AddressRates: AddressQuota {
         self.proxies = proxies
     }
 
-    package func takeUpgrade(from address: String, at now: Instant) -> Bool {
+    package func takeUpgrade(from address: IPAddress?, at now: Instant) -> Bool {
         take(.upgrade, perSecond: upgrades, from: address, at: now)
     }
 
     package func takePublish(of identity: Identity, count: Int = 1, isCritical: Bool, at now: Instant) -> Bool {
         let limit = publishLimit(of: identity)
+        guard limit > 0 else { return true }
         let activity = Activity.publish(perSecond: limit, isCritical: isCritical)
-        return take(activity, count: count, perSecond: limit, from: identity.address, at: now)
+        return take(activity, count: count, perSecond: limit, from: IPAddress(identity.address), at: now)
     }
 
     package func publishBurst(of identity: Identity) -> Int? {
         let limit = publishLimit(of: identity)
-        return limit > 0 && limitedClient(at: identity.address) != nil ? limit : nil
+        return limit > 0 && limitedClient(at: IPAddress(identity.address)) != nil ? limit : nil
     }
 
     private func publishLimit(of identity: Identity) -> Int {
         identity.isBackend ? 0 : roles.publishesPerAddress(identity, else: publishes)
     }
 
-    private func limitedClient(at address: String) -> IPAddress? {
-        IPAddress(address).flatMap { client in proxies.contains { $0.contains(client) } ? nil : client }
+    private func limitedClient(at address: IPAddress?) -> IPAddress? {
+        ClientAddress.isProxy(address, among: proxies) ? nil : address
     }
 
-    private func take(_ activity: Activity, count: Int = 1, perSecond: Int, from address: String, at now: Instant)
+    private func take(_ activity: Activity, count: Int = 1, perSecond: Int, from address: IPAddress?, at now: Instant)
         -> Bool
     {
         guard perSecond > 0, let client = limitedClient(at: address) else { return true }

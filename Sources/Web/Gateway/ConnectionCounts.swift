@@ -47,10 +47,10 @@ package final class ConnectionCounts: ConnectionQuota {
         self.proxies = proxies
     }
 
-    package func permit(at peer: String, forwarded: [String]) -> (any ConnectionPermit)? {
-        guard perAddress > 0,
-            let client = ClientAddress.find(peer, forwarded, proxies: proxies).flatMap({ IPAddress($0) })
-        else { return ConnectionCounts.uncounted }
+    package func permit(at address: IPAddress?) -> (any ConnectionPermit)? {
+        guard perAddress > 0, let client = address, !ClientAddress.isProxy(client, among: proxies) else {
+            return ConnectionCounts.uncounted
+        }
         return enter([(client.isVersion4 ? .address(client) : .network(client.high), perAddress)])
     }
 

@@ -38,8 +38,8 @@ package final class GatewayShard: @unchecked Sendable {
         let handler = TLSStream.accept(stream, tls, refusal: GatewayShard.refusal) {
             edge.accept($0, isShort: isShortOfDescriptors, isLast: isLast)
         }
-        guard configuration.takesProxyHeaders, let handler, let peer = IPAddress(stream.peerAddress),
-            configuration.trustedProxies.contains(where: { $0.contains(peer) })
+        guard configuration.takesProxyHeaders, let handler,
+            ClientAddress.isProxy(stream.peerIP, among: configuration.trustedProxies)
         else { return handler }
         return ProxyHeaderReader(stream, before: handler) { [edge] in edge.noteMissingProxyHeader() }
     }

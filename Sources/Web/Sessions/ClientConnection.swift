@@ -99,7 +99,7 @@ package final class ClientConnection: ByteStreamHandler {
     /// Acquires a permit for the client's address. Returns false if the limit is reached.
     func acquirePermit(for request: HTTPRequest) -> Bool {
         guard let quota = edge.configuration.quota else { return true }
-        permits.address = quota.permit(at: request.peerAddress, forwarded: request.forwardedFor)
+        permits.address = quota.permit(at: request.clientIP)
         return permits.address != nil
     }
 

@@ -49,6 +49,11 @@ final class HTTPExchange: APICaller {
     /// What is left of the namespaces' publish rates, for handlers that publish without `call`.
     var allowance = PublishAllowance()
 
+    // About the other end of the connection, which may be a proxy. Kept, because each takes a system call.
+    private(set) lazy var peer: IPAddress? = connection.stream.peerIP
+    private(set) lazy var peerAddress: String = connection.stream.peerAddress
+    private(set) lazy var isFromLoopback: Bool = connection.stream.isFromLoopback
+
     /// The request that waits for its answer.
     private(set) var request: HTTPRequest?
     private var isBodyUnread = false
@@ -262,7 +267,7 @@ final class HTTPExchange: APICaller {
             edge.context.recordRefusal(
                 refusal,
                 "refused with status \(status.rawValue), \(cause ?? reason)",
-                client: request?.clientAddress ?? connection.stream.peerAddress
+                client: request?.clientAddress ?? peerAddress
             )
         }
         if let request, let (type, body) = request.answerRefusal?(request, status, reason) {

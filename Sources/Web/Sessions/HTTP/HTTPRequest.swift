@@ -49,27 +49,25 @@ final class HTTPRequest {
 
     // MARK: The client
 
-    /// The other end of the connection, which may be a proxy. Nil if it has no IP address.
-    var peer: IPAddress? { connection.stream.peerIP }
+    var isFromLoopback: Bool { exchange.isFromLoopback }
+    var isFromTrustedProxy: Bool { ClientAddress.isProxy(exchange.peer, among: edge.configuration.trustedProxies) }
 
-    /// The same as text. Kept, because it takes a system call.
-    private(set) lazy var peerAddress: String = connection.stream.peerAddress
-
-    var isFromTrustedProxy: Bool {
-        guard !edge.configuration.trustedProxies.isEmpty, let peer else { return false }
-        return edge.configuration.trustedProxies.contains { $0.contains(peer) }
+    /// The client that a trusted proxy reports.
+    private var forwardedClient: String? {
+        var hops = head.fields.list("x-forwarded-for")
+        if hops.isEmpty { hops = head.fields.list("x-real-ip") }
+        guard !hops.isEmpty else { return nil }
+        let texts = hops.map { String(decoding: $0, as: UTF8.self) }
+        return ClientAddress.find(behind: exchange.peer, texts, proxies: edge.configuration.trustedProxies)
     }
 
-    /// The hops that the request claims to have passed. `ClientAddress` decides which of them to believe.
-    var forwardedFor: [String] {
-        let hops = head.fields.list("x-forwarded-for")
-        return (hops.isEmpty ? head.fields.list("x-real-ip") : hops).map { String(decoding: $0, as: UTF8.self) }
-    }
+    /// The address of the client, or of a proxy that does not report it.
+    var clientAddress: String { forwardedClient ?? exchange.peerAddress }
 
-    var clientAddress: String {
-        let (peer, forwarded) = (peerAddress, forwardedFor)
-        guard !forwarded.isEmpty else { return peer }
-        return ClientAddress.find(peer, forwarded, proxies: edge.configuration.trustedProxies) ?? peer
+    /// The same as a number. Nil if it is no IP address.
+    var clientIP: IPAddress? {
+        guard let forwardedClient else { return exchange.peer }
+        return IPAddress(forwardedClient)
     }
 
     /// The scheme and host that the client has used, as a trusted proxy reports them. Empty for all other peers, which

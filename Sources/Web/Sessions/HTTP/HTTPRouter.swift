@@ -51,7 +51,7 @@ final class HTTPRouter {
         if opensSession { edge.metrics.handshakeAttempts += 1 }
         // Checked first, so that one address cannot exhaust the node's rate limit or keep it busy verifying tokens.
         if opensSession,
-            edge.context.limits.addressQuota?.takeUpgrade(from: request.clientAddress, at: edge.now) == false
+            edge.context.limits.addressQuota?.takeUpgrade(from: request.clientIP, at: edge.now) == false
         {
             request.refuseSurplus("this address connects too often")
             return false

@@ -4,11 +4,7 @@ import Primitives
 /// Decides whether a client may have one more WebSocket. All shards of a node share it.
 package protocol ConnectionQuota: AnyObject, Sendable {
     /// Acquires a permit for the client's address. Returns nil if the limit is reached.
-    ///
-    /// - Parameters:
-    ///   - peer: the address at the other end of the connection, which may be a proxy.
-    ///   - forwarded: the addresses in the request's `X-Forwarded-For`.
-    func permit(at peer: String, forwarded: [String]) -> (any ConnectionPermit)?
+    func permit(at address: IPAddress?) -> (any ConnectionPermit)?
 
     /// Acquires a permit for the user and all of its roles. Returns nil if any of them is at its limit.
     ///
@@ -25,7 +21,7 @@ package protocol PublishQuota: AnyObject, Sendable {
 
 /// The connect and publish rate limits per IP address. All shards of a node share them.
 package protocol AddressQuota: AnyObject, Sendable {
-    func takeUpgrade(from address: String, at now: Instant) -> Bool
+    func takeUpgrade(from address: IPAddress?, at now: Instant) -> Bool
     /// Rooms of critical priority have an allowance of their own, which other traffic cannot use up.
     func takePublish(of identity: Identity, count: Int, isCritical: Bool, at now: Instant) -> Bool
     /// As in `PublishQuota`.

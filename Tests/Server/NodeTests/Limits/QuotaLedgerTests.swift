@@ -281,7 +281,7 @@ import Testing
         #expect(taken(identity("bob", from: "192.0.2.1")) == 2)
         #expect(taken(identity("bob", from: "127.0.0.1")) == 9)
         let counts = try #require(ConnectionCounts(try load("[limits]\nconnections_per_address = 1")))
-        let places = ["127.0.0.1", "127.0.0.1", "192.0.2.1", "192.0.2.1"].map { counts.permit(at: $0, forwarded: []) }
+        let places = ["127.0.0.1", "127.0.0.1", "192.0.2.1", "192.0.2.1"].map { counts.permit(at: IPAddress($0)) }
         #expect(places.map { $0 != nil } == [true, true, true, false])
     }
 

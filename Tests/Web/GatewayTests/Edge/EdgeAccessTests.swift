@@ -103,7 +103,7 @@ import Testing
         ]
         for (headers, answer) in answers { EdgePeer(node, "GET /sse?room=a", headers).gets(answer) }
         EdgePeer(.quiet(), "GET /sse?room=a", [site]).gets(" 200 ")
-        #expect(ClientAddress.find("192.0.2.9", ["192.0.2.1"], proxies: []) == "192.0.2.9")
+        #expect(ClientAddress.find(behind: IPAddress("192.0.2.9"), ["192.0.2.1"], proxies: []) == nil)
     }
 
     @Test("new tokens extend a connection and a subscription, move the role's permit, and keep the hidden meta")

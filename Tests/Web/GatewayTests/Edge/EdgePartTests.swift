@@ -38,7 +38,7 @@ import Testing
     @Test("a client can hide neither behind a hop that is no address, nor a proxy's header behind its own")
     func forwarding() throws {
         let found = ["10.0.0.1", "192.0.2.9"].map {
-            ClientAddress.find($0, ["192.0.2.1", "unknown"], proxies: proxies)
+            ClientAddress.find(behind: IPAddress($0), ["192.0.2.1", "unknown"], proxies: proxies) ?? $0
         }
         var parser = HTTPRequestParser(byteLimit: 100)
         let head = try Array("GET / HTTP/1.0\r\nA: 1\r\nB: 2\r\nA: 3\r\n\r\n".utf8).withUnsafeBytes {
@@ -52,7 +52,9 @@ import Testing
     func addressRates() {
         let rates = AddressRates(upgrades: 1, publishes: 2, proxies: proxies)
         let addresses = ["192.0.2.1", "192.0.2.2", "2001:db8::1", "2001:db8::2", "2001:db8:0:1::1", "10.0.0.1"]
-        let admitted = addresses.map { address in (0..<3).count { _ in rates.takeUpgrade(from: address, at: .zero) } }
+        let admitted = addresses.map { address in
+            (0..<3).count { _ in rates.takeUpgrade(from: IPAddress(address), at: .zero) }
+        }
         let published = [(false, false), (false, true), (true, false)].map { isBackend, isCritical -> Int in
             var identity = Identity(isBackend: isBackend)
             identity.address = addresses[0]
