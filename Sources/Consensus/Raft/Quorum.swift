@@ -10,44 +10,36 @@ package enum Quorum {
     }
 
     /// The largest value that a majority has reached. Without any voters, there is no limit: the result is the maximum.
-    package static func majorityValue(_ values: UnsafeMutableBufferPointer<UInt64>) -> UInt64 {
-        guard !values.isEmpty else { return .max }
-        // Insertion sort: memberships are small, and this must not allocate.
-        for end in 1..<max(values.count, 1) {
-            let value = values[end]
-            var hole = end
-            while hole > 0, values[hole - 1] > value {
-                values[hole] = values[hole - 1]
-                hole -= 1
-            }
-            values[hole] = value
+    ///
+    /// Memberships are small, so counting is cheaper than sorting.
+    ///
+    /// - Parameter value: the value of the member at a position, or nil if that member does not vote.
+    @inline(__always)
+    package static func majorityValue(ofMembers count: Int, _ value: (Int) -> UInt64?) -> UInt64 {
+        var voters = 0
+        var reached = UInt64.max
+        for member in 0..<count {
+            guard let own = value(member) else { continue }
+            voters += 1
+            reached = min(reached, own)
         }
-        let reached = values[values.count - (values.count / 2 + 1)]
-        assert(2 * values.count(where: { $0 >= reached }) > values.count, "more than half have reached the value")
+        // All have reached the lowest value, and only three or more voters have a smaller majority.
+        guard voters > 2 else { return reached }
+        for member in 0..<count {
+            guard let own = value(member), own > reached else { continue }
+            if 2 * (0..<count).count(where: { value($0) ?? 0 >= own }) > voters { reached = own }
+        }
         return reached
     }
 
-    package static func majorityValue(_ values: [UInt64]) -> UInt64 {
-        var copy = values
-        return copy.withUnsafeMutableBufferPointer { majorityValue($0) }
-    }
-
-    /// The largest value that both majorities have reached. `value` is called once for each voter of each majority.
+    /// The largest value that both majorities have reached.
+    @inline(__always)
     package static func jointValue(_ progress: [Progress], _ value: (borrowing Progress) -> UInt64) -> UInt64 {
-        withUnsafeTemporaryAllocation(of: UInt64.self, capacity: progress.count) { buffer in
-            var count = 0
-            for index in progress.indices where progress[index].isVoter {
-                buffer.initializeElement(at: count, to: value(progress[index]))
-                count += 1
-            }
-            let incoming = majorityValue(UnsafeMutableBufferPointer(rebasing: buffer[..<count]))
-            count = 0
-            for index in progress.indices where progress[index].isOutgoingVoter {
-                buffer.initializeElement(at: count, to: value(progress[index]))
-                count += 1
-            }
-            let outgoing = majorityValue(UnsafeMutableBufferPointer(rebasing: buffer[..<count]))
-            return min(incoming, outgoing)
+        progress.withUnsafeBufferPointer { members in
+            min(
+                majorityValue(ofMembers: members.count) { members[$0].isVoter ? value(members[$0]) : nil },
+                majorityValue(ofMembers: members.count) { members[$0].isOutgoingVoter ? value(members[$0]) : nil }
+            )
         }
     }
 

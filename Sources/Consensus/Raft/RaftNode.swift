@@ -120,7 +120,9 @@ package struct RaftNode: Sendable {
     package var isForked: Bool { follower.isDamaged && anomalies.refusedTruncations > 0 }
     package var tailGuard: TailGuard { follower.tailGuard.inEffect(for: id, in: membership) }
     private var isSnapshotApplied: Bool { applyQueue.snapshotIndex <= log.applied }
+    @inline(__always)
     private var softState: SoftState { mutating get { SoftState(role: role, leader: leader, term: term) } }
+    @inline(__always)
     private var hardState: HardState { mutating get { HardState(term: term, vote: voter.vote, commit: log.commit) } }
 
     /// Whether this leader is the only voter. No other node can have replaced it, so reads need no confirmation.
@@ -157,9 +159,13 @@ package struct RaftNode: Sendable {
     }
 
     /// Sets a time that is later than all inputs so far. With leases, call it before each `takeReady`.
+    @inline(__always)
     package mutating func advance(to now: Instant) {
         leadership.advance(to: now)
-        guard voter.advance(to: now) else { return }
+        if voter.advance(to: now) { promiseExpired() }
+    }
+
+    private mutating func promiseExpired() {
         if let request = voter.takeWithheldRequest(), request.term == term { step(request) }
         if role == .candidate { decideElection() }
     }
@@ -389,6 +395,7 @@ package struct RaftNode: Sendable {
         leadership.startTransfer(to: target, lastIndex: log.lastIndex, output: &output)
     }
 
+    @inline(__always)
     private mutating func campaignIfTransferDue() {
         if leadership.transfer.hasOffer, role == .follower, isPromotable { startElection(isTransfer: true) }
     }
@@ -409,6 +416,7 @@ package struct RaftNode: Sendable {
         return propose(change.encoded(), kind: .membership)
     }
 
+    @inline(__always)
     private mutating func propose(_ data: [UInt8], kind: EntryKind) -> ProposeOutcome {
         guard role == .leader else { return .notLeader(leader) }
         let entry = Entry(term: term, index: log.lastIndex + 1, kind: kind, data: data)
@@ -447,6 +455,11 @@ package struct RaftNode: Sendable {
     /// Sends these followers no entries until the next call, because their links are full. Heartbeats continue.
     package mutating func throttle(_ followers: [NodeID]) { leadership.replicator.throttle(followers) }
     package var isThrottled: Bool { role == .leader && leadership.replicator.isThrottled }
+    /// Whether the next Ready may depend on `throttle`.
+    @inline(__always)
+    package var heedsThrottle: Bool {
+        mutating get { isThrottled || leadership.replicator.hasUnsent(lastIndex: log.lastIndex) }
+    }
     package func hasEntriesInFlight(to follower: NodeID) -> Bool {
         leadership.replicator.hasEntriesInFlight(to: follower)
     }
@@ -460,10 +473,11 @@ package struct RaftNode: Sendable {
 
     /// Whether `takeReady` would return anything.
     package mutating func hasReady() -> Bool {
-        !output.isEmpty || storage.hasUnwritten(in: log) || leadership.hasReady() || applyQueue.hasSnapshot
-            || softState != emittedSoftState || storage.mustEmit(hardState) || canApply
+        storage.hasUnwritten(in: log) || storage.mustEmit(hardState) || !output.isEmpty || leadership.hasReady()
+            || applyQueue.hasSnapshot || softState != emittedSoftState || canApply
     }
 
+    @inline(__always)
     private var canApply: Bool { mutating get { applyQueue.hasEntries(in: log, role: role) } }
 
     package mutating func takeReadyIfAny(into ready: inout Ready) -> Bool {
@@ -504,6 +518,7 @@ package struct RaftNode: Sendable {
 
     /// If there are entries to write, and `bytes` or more to apply, hands out nothing to apply until `resumeApplying`,
     /// and returns true. Disks and followers can then work on the new entries while the shell applies the old ones.
+    @inline(__always)
     package mutating func postponeApplying(ofAtLeast bytes: Int) -> Bool {
         guard !applyQueue.takeResumed(), storage.hasUnwritten(in: log), canApply else { return false }
         return log.hasUnapplied(bytes: bytes) && pauseApplying()
@@ -534,6 +549,7 @@ package struct RaftNode: Sendable {
     }
 
     /// The state machine and the membership include everything up to `index`.
+    @inline(__always)
     package mutating func onApplied(_ index: LogIndex) {
         log.appliedTo(index)
         leaveJointIfDue()
@@ -572,6 +588,7 @@ package struct RaftNode: Sendable {
         if role == .leader, !leadership.adopt(membership, term: term, log: &log, output: &output) { stepDown() }
     }
 
+    @inline(__always)
     private mutating func leaveJointIfDue() {
         if settings.leavesJointAutomatically, role == .leader, membership.isJoint { _ = proposeMembership(.leaveJoint) }
     }

@@ -10,17 +10,20 @@ struct RaftOutput: Sendable {
 
     init(sender: NodeID) { self.sender = sender }
 
+    @inline(__always)
     var isEmpty: Bool { messages.isEmpty && messagesAfterAppend.isEmpty && logReads.isEmpty && snapshotNeeded.isEmpty }
 
     /// Queues a message that makes no promise about this replica's disk, and so does not wait for it.
-    mutating func send(_ body: RaftMessage.Body, to peer: NodeID, term: Term) {
+    @inline(__always)
+    mutating func send(_ body: consuming RaftMessage.Body, to peer: NodeID, term: Term) {
         assert(peer != sender, "a replica sends no messages to itself")
-        assert(!body.requiresDurability, "votes and acknowledgements must wait for the disk")
         messages.append(RaftMessage(from: sender, to: peer, term: term, body: body))
+        assert(messages.last?.body.requiresDurability == false, "votes and acknowledgements must wait for the disk")
     }
 
     /// Queues a message that may leave only once the current log and hard state are durable.
-    mutating func sendAfterAppend(_ body: RaftMessage.Body, to peer: NodeID, term: Term) {
+    @inline(__always)
+    mutating func sendAfterAppend(_ body: consuming RaftMessage.Body, to peer: NodeID, term: Term) {
         assert(peer != sender, "a replica sends no messages to itself")
         messagesAfterAppend.append(RaftMessage(from: sender, to: peer, term: term, body: body))
     }
@@ -50,6 +53,7 @@ struct RaftOutput: Sendable {
     }
 
     /// Swaps buffers with `ready`, so that neither side allocates.
+    @inline(__always)
     mutating func take(into ready: inout Ready) {
         swap(&ready.messages, &messages)
         swap(&ready.messagesAfterAppend, &messagesAfterAppend)

@@ -6,6 +6,7 @@ package struct RaftSettings: Equatable, Sendable {
     package enum Deferral: Sendable {
         case nothing
         /// A new commit index travels with the next entry, instead of in a message of its own that needs a reply.
+        /// Entries also stand in for heartbeats.
         case commits
         /// In addition, only a quorum gets each entry immediately, and the other followers get batches. Followers
         /// apply small entries in batches, so that their acknowledgements do not wait for that.

@@ -99,20 +99,20 @@ package struct Ready: Equatable, Sendable {
         snapshotNeeded = []
     }
 
-    /// Removes all content but keeps the capacity, except that of `entries`, which storage still holds.
+    /// Removes all content but keeps the capacity.
+    @inline(__always)
     package mutating func removeAll() {
         softState = nil
         hardState = nil
         mustSync = false
-        snapshot = nil
-        // Popping a few elements is inlined, whereas `removeAll` destroys them with the runtime's generic code.
-        if !entries.isEmpty { entries = [] }
-        while messages.popLast() != nil {}
-        while messagesAfterAppend.popLast() != nil {}
-        while committed.popLast() != nil {}
-        if !readStates.isEmpty { readStates.removeAll(keepingCapacity: true) }
-        if !logReads.isEmpty { logReads.removeAll(keepingCapacity: true) }
-        if !snapshotNeeded.isEmpty { snapshotNeeded.removeAll(keepingCapacity: true) }
+        if case .some = snapshot { snapshot = nil }
+        entries.clear()
+        messages.clear()
+        messagesAfterAppend.clear()
+        committed.clear()
+        readStates.clear()
+        logReads.clear()
+        snapshotNeeded.clear()
     }
 
     /// Whether there is nothing to do.

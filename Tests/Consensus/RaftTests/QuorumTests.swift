@@ -4,6 +4,10 @@ import Testing
 
 @Suite("Quorum")
 struct QuorumTests {
+    private func majorityValue(_ values: [UInt64]) -> UInt64 {
+        Quorum.majorityValue(ofMembers: values.count) { values[$0] }
+    }
+
     @Test(
         "the majority value is the median",
         arguments: [
@@ -11,14 +15,14 @@ struct QuorumTests {
             ([0, 0, 4, 4, 4], 4), ([0, 0, 0, 4, 4], 0),
         ] as [([UInt64], UInt64)]
     )
-    func majority(values: [UInt64], expected: UInt64) { #expect(Quorum.majorityValue(values) == expected) }
+    func majority(values: [UInt64], expected: UInt64) { #expect(majorityValue(values) == expected) }
 
     @Test("the majority value matches a brute-force count on random input")
     func counting() {
         var random = Xoshiro256(seed: 3)
         for _ in 0..<500 {
             let values = (0..<(1 + random.below(7))).map { _ in random.below(6) }
-            let result = Quorum.majorityValue(values)
+            let result = majorityValue(values)
             let majority = values.count / 2 + 1
             #expect(values.filter { $0 >= result }.count >= majority)
             #expect(values.filter { $0 > result }.count < majority)

@@ -36,18 +36,19 @@ struct ApplyQueue: Sendable {
         urgentThrough = lastIndex
     }
 
-    var hasSnapshot: Bool { snapshot != nil }
+    var hasSnapshot: Bool { if case .some = snapshot { true } else { false } }
 
     /// Whether `take` would hand out entries, or request them from disk.
     @inline(__always)
     func hasEntries(in log: RaftLog, role: Role) -> Bool {
-        guard log.applied == log.applying, log.applying < log.appliableEnd, snapshot == nil, postponement != .postponed
+        guard log.applied == log.applying, log.applying < log.appliableEnd, !hasSnapshot, postponement != .postponed
         else { return false }
         let mayWait = defersOnFollowers && role == .follower && log.applying >= urgentThrough
         if mayWait, log.appliableEnd - log.applying < Self.followerBatch { return false }
         return log.applying + 1 >= log.memoryFirst || !entriesFromDisk.isEmpty || !isReadPending
     }
 
+    @inline(__always)
     mutating func take(into ready: inout Ready, log: inout RaftLog, role: Role) {
         if hasSnapshot {
             ready.snapshot = snapshot.take()
@@ -85,9 +86,10 @@ struct ApplyQueue: Sendable {
 
     // MARK: - Pacing
 
-    /// A follower has appended these entries. Only small commands may be deferred.
-    mutating func noteAppended(_ entries: ArraySlice<Entry>) {
-        for entry in entries where entry.kind != .command || entry.footprint > 512 { urgentThrough = entry.index }
+    /// A follower has appended this entry. Only small commands may be deferred.
+    @inline(__always)
+    mutating func noteAppended(_ entry: Entry) {
+        if entry.kind != .command || entry.footprint > 512 { urgentThrough = entry.index }
     }
 
     mutating func releaseDeferred(through index: LogIndex) { urgentThrough = max(urgentThrough, index) }

@@ -1,4 +1,3 @@
-import DequeModule
 import Primitives
 
 /// Writes that were given to storage and are not confirmed yet, oldest first.
@@ -17,7 +16,7 @@ struct PendingWrites: Sendable {
         var validThrough: LogIndex
     }
 
-    private var writes: Deque<Write> = []
+    private var writes = ShortQueue<Write>()
 
     var isEmpty: Bool { writes.isEmpty }
 
@@ -39,7 +38,7 @@ struct PendingWrites: Sendable {
     mutating func complete(term: Term, index: LogIndex) -> Write? {
         guard let position = writes.firstIndex(where: { $0.term == term && $0.index == index }) else { return nil }
         let write = writes[position]
-        writes.removeFirst(position + 1)
+        writes.remove(before: position + 1)
         return write
     }
 }

@@ -35,7 +35,7 @@ package struct RaftLog: Sendable {
         firstIndex = max(restored.firstIndex, 1)
         lastIndex = max(restored.lastIndex, firstIndex - 1)
         termStarts = restored.termStarts
-        memory = []
+        memory = Deque(minimumCapacity: 64)
         if let snapshot = restored.snapshot, lastIndex < snapshot.index {
             firstIndex = snapshot.index + 1
             lastIndex = snapshot.index
@@ -86,10 +86,16 @@ package struct RaftLog: Sendable {
     package var lastTerm: Term { term(at: lastIndex) ?? 0 }
 
     /// The term of an entry in `firstIndex - 1 ... lastIndex`, or nil outside of this range. Index 0 has term 0.
+    @inline(__always)
     package func term(at index: LogIndex) -> Term? {
         guard index <= lastIndex, index + 1 >= firstIndex else { return nil }
         if index == 0 { return 0 }
         if let last = termStarts.last, last.index <= index { return last.term }
+        return Self.term(at: index, in: termStarts)
+    }
+
+    @inline(never)
+    private static func term(at index: LogIndex, in termStarts: [TermStart]) -> Term? {
         var low = 0
         var high = termStarts.count
         while low < high {
@@ -140,11 +146,13 @@ package struct RaftLog: Sendable {
 
     /// Whether the leader has other entries than those that this log has committed. That happens if the voters' disks
     /// were restored to an earlier time than this one.
+    @inline(__always)
     func committedEntriesConflict(with request: AppendRequest) -> Bool {
         guard request.previousIndex <= commit else { return false }
         // If two logs agree on an entry, they agree on all before it.
         let index = min(request.lastIndex, commit)
-        let leaders = request.entries.dropLast(Int(request.lastIndex - index)).last?.term ?? request.previousTerm
+        let count = Int(index - request.previousIndex)
+        let leaders = count == 0 ? request.previousTerm : request.entries[count - 1].term
         // After a restart, storage may not know the term of the entry before its first one, and reports 0.
         guard let own = term(at: index), own != 0, leaders != 0 else { return false }
         return own != leaders
@@ -173,20 +181,15 @@ package struct RaftLog: Sendable {
         return (index, 0)
     }
 
-    /// Appends contiguous entries after `lastIndex`.
-    package mutating func append(_ entries: ArraySlice<Entry>) {
-        for entry in entries { append(entry) }
-    }
-
     /// Appends the entry `lastIndex + 1`.
-    package mutating func append(_ entry: Entry) {
-        invariant(entry.index == lastIndex + 1, "entries are contiguous", "entry \(entry.index), last \(lastIndex)")
-        assert(entry.term >= termStarts.last?.term ?? 0, "terms never decrease along the log")
-        if termStarts.last?.term != entry.term {
-            termStarts.append(TermStart(index: entry.index, term: entry.term))
-        }
+    @inline(__always)
+    package mutating func append(_ entry: consuming Entry) {
+        let (term, index) = (entry.term, entry.index)
+        invariant(index == lastIndex + 1, "entries are contiguous", "entry \(index), last \(lastIndex)")
+        assert(term >= termStarts.last?.term ?? 0, "terms never decrease along the log")
+        if termStarts.last?.term != term { termStarts.append(TermStart(index: index, term: term)) }
         memory.append(entry)
-        lastIndex = entry.index
+        lastIndex = index
     }
 
     /// Appends an entry that is already durable, committed and applied. Nothing before it may be in flight.
@@ -217,6 +220,7 @@ package struct RaftLog: Sendable {
     }
 
     /// Entries in memory from `from` on, up to `maxBytes` but at least one.
+    @inline(__always)
     package func entries(from: LogIndex, maxBytes: Int) -> [Entry] {
         guard from >= memoryFirst, from <= lastIndex else { return [] }
         let start = Int(from - memoryFirst)
@@ -231,6 +235,7 @@ package struct RaftLog: Sendable {
     }
 
     /// Appends the entries that storage has not received yet to `ready`.
+    @inline(__always)
     package mutating func takeUnwritten(into ready: inout [Entry]) {
         guard handed < lastIndex else { return }
         for position in Int(handed + 1 - memoryFirst)..<memory.count { ready.append(memory[position]) }
@@ -253,6 +258,7 @@ package struct RaftLog: Sendable {
     package var appliableEnd: LogIndex { min(commit, stable) }
 
     /// Whether at least `bytes` of entries are in memory and ready to be applied.
+    @inline(__always)
     func hasUnapplied(bytes: Int) -> Bool {
         var left = bytes
         var index = max(applying + 1, memoryFirst)
@@ -264,6 +270,7 @@ package struct RaftLog: Sendable {
     }
 
     /// Appends the next batch of entries to apply to `ready`, from memory.
+    @inline(__always)
     package mutating func takeCommitted(into ready: inout [Entry], maxBytes: Int) {
         let end = appliableEnd
         guard applying < end, applying + 1 >= memoryFirst else { return }
@@ -299,12 +306,13 @@ package struct RaftLog: Sendable {
     }
 
     /// Bytes of the entries in `from ... through` that have the term `term` and are in memory.
+    @inline(__always)
     package func footprint(from: LogIndex, through: LogIndex, term: Term) -> Int {
         var bytes = 0
         var index = max(from, memoryFirst)
         while index <= through {
-            let entry = memory[Int(index - memoryFirst)]
-            if entry.term == term { bytes += entry.footprint }
+            let position = Int(index - memoryFirst)
+            if memory[position].term == term { bytes += memory[position].footprint }
             index += 1
         }
         return bytes

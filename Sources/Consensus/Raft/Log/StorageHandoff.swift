@@ -25,9 +25,11 @@ struct StorageHandoff: Sendable {
     @inline(__always)
     func hasUnwritten(in log: RaftLog) -> Bool { !isInstallingSnapshot && log.handed < log.lastIndex }
 
+    @inline(__always)
     func mustEmit(_ hardState: HardState) -> Bool { hardState != emitted || hasLeftJoint }
 
     /// Fills in `hardState`, `entries` and `mustSync`. `ready` must already have its messages.
+    @inline(__always)
     mutating func take(into ready: inout Ready, hardState: HardState, log: inout RaftLog) {
         if hardState != emitted {
             invariant(

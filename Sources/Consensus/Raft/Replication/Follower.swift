@@ -66,8 +66,10 @@ struct Follower: Sendable {
                 guard protection == .off else { return }
                 storage.truncate(&log, after: index - 1)
             }
-            log.append(request.entries[conflict...])
-            applyQueue.noteAppended(request.entries[conflict...])
+            for position in conflict..<request.entries.count {
+                applyQueue.noteAppended(request.entries[position])
+                log.append(request.entries[position])
+            }
         }
         assert(request.lastIndex <= log.lastIndex, "only entries of the log are acknowledged")
         if request.lastIndex == log.lastIndex { tailGuard = .off }

@@ -1,4 +1,3 @@
-import DequeModule
 import Primitives
 
 /// The AppendEntries messages that a follower has not answered yet: their number, and the bytes of their entries.
@@ -8,7 +7,7 @@ package struct Inflights: Sendable {
         var bytes: Int
     }
 
-    private var messages: Deque<Message> = []
+    private var messages = ShortQueue<Message>()
     package private(set) var bytes = 0
     private let maxCount: Int
     private let maxBytes: Int
@@ -32,15 +31,17 @@ package struct Inflights: Sendable {
 
     /// Removes the messages whose entries the follower has confirmed up to `index`.
     package mutating func free(through index: LogIndex) {
-        while let first = messages.first, first.lastIndex <= index {
-            messages.removeFirst()
-            bytes -= first.bytes
+        var position = messages.startIndex
+        while position < messages.endIndex, messages[position].lastIndex <= index {
+            bytes -= messages[position].bytes
+            position += 1
         }
+        messages.remove(before: position)
         assert(messages.isEmpty ? bytes == 0 : bytes >= 0, "bytes are freed exactly once")
     }
 
     package mutating func removeAll() {
-        messages.removeAll(keepingCapacity: true)
+        messages.remove(before: messages.endIndex)
         bytes = 0
     }
 }

@@ -94,6 +94,7 @@ struct Leadership: Sendable {
     }
 
     /// Appends the entry. Returns false during a leadership transfer, or if too many bytes are uncommitted.
+    @inline(__always)
     mutating func propose(_ entry: Entry, to log: inout RaftLog) -> Bool {
         guard transfer.target == nil, proposals.append(entry, to: &log) else { return false }
         replicator.schedule()
@@ -119,14 +120,15 @@ struct Leadership: Sendable {
         anomalies: inout RaftAnomalies
     ) {
         let match = replicator.handle(reply, from: peer, log: &log, anomalies: &anomalies)
-        if match == .advanced { advanceCommit(of: &log) }
+        if match == .advanced, reply.index > log.commit { advanceCommit(of: &log) }
         guard match != .unconfirmed, transfer.target == peer else { return }
         replicator.offerLeadership(to: peer, ifMatching: log.lastIndex, output: &output)
     }
 
     /// Counts what is durable on the leader's own disk towards the quorum.
+    @inline(__always)
     mutating func noteDurable(_ log: inout RaftLog) {
-        if replicator.noteDurable(through: log.stable) { advanceCommit(of: &log) }
+        if replicator.noteDurable(through: log.stable), log.stable > log.commit { advanceCommit(of: &log) }
     }
 
     private mutating func advanceCommit(of log: inout RaftLog) {
@@ -141,7 +143,7 @@ struct Leadership: Sendable {
     mutating func sendHeartbeats(commit: LogIndex, output: inout RaftOutput) {
         // A round that is still awaited is repeated, in case its messages were lost.
         let context = reads.pendingCount > 0 || !termChecks.isEmpty ? reads.round : 0
-        replicator.broadcastHeartbeat(commit: commit, context: context, output: &output)
+        replicator.sendDueHeartbeats(commit: commit, context: context, output: &output)
     }
 
     mutating func handleHeartbeatReply(

@@ -40,6 +40,8 @@ package struct Progress: Sendable {
     package internal(set) var isPrompt = false
     /// The newest ReadIndex round that the member has confirmed in this term.
     package internal(set) var confirmedRead: UInt64 = 0
+    /// The member was sent entries since heartbeats were last due, and has acknowledged new ones.
+    private var sinceHeartbeat = (wasSent: false, hasAccepted: false)
     package internal(set) var inflights: Inflights
 
     package init(id: NodeID, next: LogIndex, settings: RaftSettings) {
@@ -73,6 +75,7 @@ package struct Progress: Sendable {
     package mutating func acceptedThrough(_ index: LogIndex) -> Bool {
         guard index > match else { return false }
         isDamaged = false
+        sinceHeartbeat.hasAccepted = true
         match = index
         next = max(next, index + 1)
         isProbeSent = false
@@ -108,6 +111,12 @@ package struct Progress: Sendable {
         sentCommit = 0
     }
 
+    /// Call it whenever heartbeats are due. Returns true if entries and their acknowledgements have done a heartbeat's
+    /// job since the last call.
+    package mutating func takeSignsOfLife() -> Bool {
+        exchange(&sinceHeartbeat, with: (false, false)) == (true, true) && state == .replicate
+    }
+
     /// An append was sent: `count` entries from `next` on, with the leader's commit index.
     package mutating func sent(count: Int, bytes: Int, commit: LogIndex) {
         assert(match < next, "acknowledged entries are not sent again")
@@ -119,6 +128,7 @@ package struct Progress: Sendable {
             isProbeSent = true
         case .replicate where count > 0:
             next = last + 1
+            sinceHeartbeat.wasSent = true
             inflights.add(lastIndex: last, bytes: bytes)
         case .replicate, .snapshot:
             break

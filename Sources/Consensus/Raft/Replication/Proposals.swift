@@ -49,6 +49,7 @@ struct Proposals: Sendable {
     }
 
     /// Appends the entry, or returns false if too many bytes are uncommitted.
+    @inline(__always)
     mutating func append(_ entry: Entry, to log: inout RaftLog) -> Bool {
         assert(entry.index > termStartIndex, "a leader never truncates its own log")
         assert(entry.term == log.lastTerm, "a proposal follows the first entry of its leader's term")

@@ -71,18 +71,32 @@ struct Replicator: Sendable {
 
     /// The position of a member in `progress`. Searches by index, because a closure over the elements would copy each
     /// of them.
-    private func progressPosition(_ id: NodeID) -> Int? { progress.indices.first { progress[$0].id == id } }
+    @inline(__always)
+    private func progressPosition(_ id: NodeID) -> Int? {
+        for position in 0..<progress.count where progress[position].id == id { return position }
+        return nil
+    }
 
     var memberCount: Int { progress.count }
     var isThrottled: Bool { !throttled.isEmpty }
     var peers: [RaftStatus.Peer] { progress.map { RaftStatus.Peer($0) } }
     var mostCompleteVoter: NodeID? { progress.filter(\.isVoter).max { $0.match < $1.match }?.id }
 
+    @inline(__always)
     func isMember(_ node: NodeID) -> Bool { progressPosition(node) != nil }
 
     private func match(of member: NodeID) -> LogIndex? { progressPosition(member).map { progress[$0].match } }
 
     func isDamaged(_ member: NodeID) -> Bool { progressPosition(member).map { progress[$0].isDamaged } ?? false }
+
+    /// Whether some follower has not been sent the whole log.
+    @inline(__always)
+    func hasUnsent(lastIndex: LogIndex) -> Bool {
+        for position in 0..<progress.count where progress[position].next <= lastIndex && progress[position].id != id {
+            return true
+        }
+        return false
+    }
 
     func hasEntriesInFlight(to follower: NodeID) -> Bool {
         progressPosition(follower).map { progress[$0].inflights.count > 0 } ?? false
@@ -120,7 +134,7 @@ struct Replicator: Sendable {
         log.commitTo(reached)
         for position in progress.indices { progress[position].isPrompt = progress[position].match >= reached }
         hasPromptQuorum = true
-        isDue = true
+        schedule()
         return log.footprint(from: first, through: reached, term: term)
     }
 
@@ -171,6 +185,8 @@ struct Replicator: Sendable {
             anomalies.malformedMessages += 1
             return .unconfirmed
         }
+        // A follower that has been sent everything gains nothing from a free window.
+        let mayHaveMore = progress[position].state != .replicate || progress[position].next <= log.lastIndex
         let hasAdvanced = progress[position].acceptedThrough(reply.index)
         let confirmsProbe = progress[position].state == .probe && progress[position].match == reply.index
         guard hasAdvanced || confirmsProbe else { return .unconfirmed }
@@ -184,7 +200,7 @@ struct Replicator: Sendable {
         case .replicate:
             progress[position].inflights.free(through: reply.index)
         }
-        isDue = true
+        if mayHaveMore { isDue = true }
         return hasAdvanced ? .advanced : .confirmed
     }
 
@@ -229,7 +245,8 @@ struct Replicator: Sendable {
 
     // MARK: - Sending
 
-    mutating func schedule() { isDue = true }
+    /// Schedules a round of appends, if there are followers.
+    mutating func schedule() { if progress.count > 1 { isDue = true } }
 
     /// Schedules a round of appends in which nothing is deferred.
     mutating func scheduleAll() {
@@ -276,6 +293,7 @@ struct Replicator: Sendable {
     }
 
     /// Whether there is something for the follower, but no commit waits for it.
+    @inline(__always)
     private func mayDefer(_ position: Int, log: inout RaftLog) -> Bool {
         guard settings.deferral != .nothing, !sendsAll, progress[position].state == .replicate,
             !progress[position].isAppendForced
@@ -351,7 +369,7 @@ struct Replicator: Sendable {
         assert(progress[position].state != .snapshot, "a follower gets no appends while it waits for a snapshot")
         assert(log.contains(entries[...], from: previous + 1), "an append has the follower's next entries of this log")
         var bytes = 0
-        for entry in entries { bytes += entry.footprint }
+        for row in entries.indices { bytes += entries[row].footprint }
         let request = AppendRequest(
             previousIndex: previous,
             previousTerm: previousTerm,
@@ -395,9 +413,26 @@ struct Replicator: Sendable {
 
     func broadcastHeartbeat(commit: LogIndex, context: UInt64, output: inout RaftOutput) {
         for position in progress.indices where progress[position].id != id {
-            // Above `match`, the follower may have entries of another leader, which it must not commit.
-            let commit = min(progress[position].match, commit)
-            output.send(.heartbeat(commit: commit, context: context), to: progress[position].id, term: term)
+            sendHeartbeat(to: position, commit: commit, context: context, output: &output)
         }
+    }
+
+    /// Sends the periodic heartbeats. Unless a round of reads waits for them, a follower that is busy taking entries
+    /// needs none. It then hears nothing for at most two intervals, so the election timeout has to be much longer.
+    mutating func sendDueHeartbeats(commit: LogIndex, context: UInt64, output: inout RaftOutput) {
+        let maySkip =
+            context == 0 && settings.deferral != .nothing
+            && settings.electionTicks >= 5 * settings.heartbeatTicks
+        for position in progress.indices where progress[position].id != id {
+            if progress[position].takeSignsOfLife(), maySkip { continue }
+            sendHeartbeat(to: position, commit: commit, context: context, output: &output)
+        }
+    }
+
+    @inline(__always)
+    private func sendHeartbeat(to position: Int, commit: LogIndex, context: UInt64, output: inout RaftOutput) {
+        // Above `match`, the follower may have entries of another leader, which it must not commit.
+        let commit = min(progress[position].match, commit)
+        output.send(.heartbeat(commit: commit, context: context), to: progress[position].id, term: term)
     }
 }
