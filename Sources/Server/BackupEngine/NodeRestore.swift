@@ -194,8 +194,7 @@ package final class NodeRestore {
         var items: [LogItem] = []
         for (group, end) in ends.sorted(by: { $0.key < $1.key }) {
             guard let partition = group.partition else { continue }
-            let item = cluster.beginning(of: partition, after: end, random: &random)
-            items.append(LogItem(group: item.group, hardState: item.hardState, entries: item.entries))
+            items.append(cluster.beginning(of: partition, after: end, random: &random))
         }
         try store.append(items)
         return (try target.found(cluster, in: store, after: controlEnd), cluster.control.records.isIsolated)

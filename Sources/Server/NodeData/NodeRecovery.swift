@@ -91,9 +91,7 @@ package struct NodeRecovery {
         let rewrite = plan.rewrite(of: report, at: WallClock.now(), random: &random)
         for group in rewrite.discarded { try store.discardGroup(group: group) }
         // This is one record unless it takes megabytes. Each group's part is atomic in any case.
-        try store.append(
-            rewrite.items.map { LogItem(group: $0.group, hardState: $0.hardState, entries: $0.entries) }
-        )
+        try store.append(rewrite.items)
         try store.sync()
         guard var record = try DirectoryRecord.load(from: store) else { return }
         let probe = DirectoryProbe(directory)

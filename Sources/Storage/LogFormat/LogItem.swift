@@ -1,20 +1,5 @@
 import Primitives
 
-/// One group's part of a batch: the state and entries that Raft wants to store together.
-package struct LogItem: Equatable, Sendable {
-    package var group: GroupID
-    package var hardState: HardState?
-    /// Entries with consecutive indices. If the first index is not above the log's last one, they replace the log from
-    /// there on.
-    package var entries: [Entry]
-
-    package init(group: GroupID, hardState: HardState? = nil, entries: [Entry] = []) {
-        self.group = group
-        self.hardState = hardState
-        self.entries = entries
-    }
-}
-
 /// A change to the whole log of a group.
 package enum GroupChange: UInt8, Sendable {
     /// The snapshot and the segments in the directory of `StoredItem.incarnation` have replaced the log.
@@ -26,8 +11,8 @@ package enum GroupChange: UInt8, Sendable {
     case discarded = 3
 }
 
-/// A `LogItem` as it is stored, with additional data of the storage itself.
-package struct StoredItem: Equatable, Sendable {
+/// What precedes the entries of a stored `LogItem`, with additional data of the storage itself.
+package struct ItemHead: Equatable, Sendable {
     package var group: GroupID
     /// Increased each time the group's log is replaced. Recovery ignores entries of earlier incarnations.
     package var incarnation: UInt64
@@ -35,21 +20,29 @@ package struct StoredItem: Equatable, Sendable {
     /// Retention has dropped all entries below this index.
     package var floor: LogIndex?
     package var change: GroupChange?
-    package var entries: [Entry]
 
     package init(
         group: GroupID,
         incarnation: UInt64,
         hardState: HardState? = nil,
         floor: LogIndex? = nil,
-        change: GroupChange? = nil,
-        entries: [Entry] = []
+        change: GroupChange? = nil
     ) {
         self.group = group
         self.incarnation = incarnation
         self.hardState = hardState
         self.floor = floor
         self.change = change
+    }
+}
+
+/// An item that was read from a record.
+package struct StoredItem: Equatable, Sendable {
+    package var head: ItemHead
+    package var entries: [Entry]
+
+    package init(_ head: ItemHead, entries: [Entry] = []) {
+        self.head = head
         self.entries = entries
     }
 }
@@ -85,6 +78,7 @@ package struct GroupCheckpoint: Equatable, Sendable {
 }
 
 extension ByteWriter {
+    @inline(__always)
     mutating func write(_ state: HardState) {
         writeVarint(state.term)
         write(UInt8(state.vote == nil ? 0 : 1))
@@ -100,7 +94,7 @@ extension ByteWriter {
         writeBytes(entry.data)
     }
 
-    mutating func write(_ item: StoredItem, entries: ArraySlice<Entry>) {
+    mutating func write(_ item: ItemHead, entries: Span<Entry>) {
         writeVarint(UInt64(item.group.rawValue))
         writeVarint(item.incarnation)
         var flags: UInt8 = 0
@@ -112,11 +106,10 @@ extension ByteWriter {
         if let state = item.hardState { write(state) }
         if let floor = item.floor { writeVarint(floor) }
         if let change = item.change { write(change.rawValue) }
-        if let first = entries.first {
-            writeVarint(UInt64(entries.count))
-            writeVarint(first.index)
-            for entry in entries { writeBody(of: entry) }
-        }
+        guard !entries.isEmpty else { return }
+        writeVarint(UInt64(entries.count))
+        writeVarint(entries[0].index)
+        for row in entries.indices { writeBody(of: entries[row]) }
     }
 
     mutating func write(_ checkpoint: GroupCheckpoint) {
@@ -169,7 +162,7 @@ extension ByteReader {
     }
 
     mutating func readStoredItem() throws(DecodeError) -> StoredItem {
-        var item = StoredItem(group: try readGroup(), incarnation: try readVarint())
+        var item = ItemHead(group: try readGroup(), incarnation: try readVarint())
         let flags = try readByte()
         guard flags & 0xf0 == 0 else { throw .unknown(field: "item flags", value: UInt64(flags)) }
         if flags & 1 != 0 { item.hardState = try readHardState() }
@@ -179,11 +172,9 @@ extension ByteReader {
             guard let change = GroupChange(rawValue: tag) else { throw .unknown(field: "change", value: UInt64(tag)) }
             item.change = change
         }
-        if flags & 8 != 0 {
-            let count = try readCount(limit: LogLimits.recordBody, "entries")
-            item.entries = try readEntryBodies(count: count, first: try readVarint())
-        }
-        return item
+        guard flags & 8 != 0 else { return StoredItem(item) }
+        let count = try readCount(limit: LogLimits.recordBody, "entries")
+        return StoredItem(item, entries: try readEntryBodies(count: count, first: try readVarint()))
     }
 
     mutating func readGroupCheckpoint() throws(DecodeError) -> GroupCheckpoint {

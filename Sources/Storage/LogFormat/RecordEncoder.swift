@@ -7,6 +7,7 @@ import Primitives
 package struct RecordEncoder {
     private var writer: ByteWriter
     private var packed: [UInt8] = []
+    /// The directory, in the byte order of the disk.
     private var groups: [UInt32] = []
     private var isPacked = false
 
@@ -40,10 +41,10 @@ package struct RecordEncoder {
         isPacked = false
     }
 
-    /// Adds `item`, but with `entries` instead of its own ones.
-    package mutating func add(_ item: StoredItem, entries: ArraySlice<Entry>) {
+    package mutating func add(_ item: ItemHead, entries: Span<Entry>) {
         assert(!isPacked, "nothing is added to a finished record")
-        if groups.last != item.group.rawValue { groups.append(item.group.rawValue) }
+        let group = item.group.rawValue.littleEndian
+        if groups.last != group { groups.append(group) }
         writer.write(item, entries: entries)
     }
 
@@ -108,9 +109,7 @@ package struct RecordEncoder {
     /// buffer, and the first append would copy it.
     private static func seal(_ buffer: inout [UInt8], _ groups: [UInt32], _ header: inout RecordHeader) {
         let (salt, lsn, storedLength) = (header.salt, header.lsn, header.storedLength)
-        for group in groups {
-            withUnsafeBytes(of: group.littleEndian) { buffer.append(contentsOf: $0) }
-        }
+        groups.withUnsafeBytes { buffer.append(contentsOf: $0) }
         while buffer.count % RecordHeader.alignment != 0 { buffer.append(0) }
         buffer.withUnsafeMutableBytes { target in
             let all = UnsafeRawBufferPointer(target)

@@ -14,7 +14,7 @@ protocol LogBackend: AnyObject, Sendable {
     var progress: (written: UInt64, durable: UInt64) { get }
 
     func hasSpace(bytes: Int, items: Int) -> Bool
-    func stage(_ items: [LogItem]) throws(StorageError)
+    func stage(_ batch: LogBatch) throws(StorageError)
     func append(_ entry: Entry, of group: GroupID, hardState: HardState?) throws(StorageError)
     @discardableResult func writeStaged() throws(StorageError) -> UInt64
     @discardableResult func sync() throws(StorageError) -> UInt64

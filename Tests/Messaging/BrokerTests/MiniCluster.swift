@@ -225,9 +225,9 @@ final class MiniCluster {
             if holdsReads { readsHeld.append(answer) } else { answer() }
         }
         switch request {
-        case .append(let ticket, let items, let isKeysOnly):
+        case .append(let ticket, let batch, let isKeysOnly):
             if !isKeysOnly { syncedNodes.insert(id) }
-            for item in items {
+            for item in batch.items {
                 var log = logs[id]?[item.group] ?? []
                 if let first = item.entries.first { log.removeAll { $0.index >= first.index } }
                 logs[id, default: [:]][item.group] = log + item.entries

@@ -26,20 +26,18 @@ struct CodecTests {
 
     static func record(_ items: [StoredItem], packing: Bool = true) -> [UInt8] {
         var encoder = RecordEncoder()
-        for item in items { encoder.add(item, entries: item.entries[...]) }
+        for item in items { encoder.add(item) }
         encoder.finish(type: .batch, salt: 77, lsn: 5, durable: 4, packing: packing)
         return encoder.record
     }
 
     static let items = [
         StoredItem(
-            group: group(1),
-            incarnation: 2,
-            hardState: HardState(term: 9, vote: NodeID(3), commit: 4),
+            ItemHead(group: group(1), incarnation: 2, hardState: HardState(term: 9, vote: NodeID(3), commit: 4)),
             entries: sampleEntries(group(1), 5...40, term: 9)
         ),
-        StoredItem(group: group(2), incarnation: 0, floor: 17, change: .repaired),
-        StoredItem(group: group(7), incarnation: 1, entries: [Entry(term: 1, index: 1, data: text)]),
+        StoredItem(ItemHead(group: group(2), incarnation: 0, floor: 17, change: .repaired)),
+        StoredItem(ItemHead(group: group(7), incarnation: 1), entries: [Entry(term: 1, index: 1, data: text)]),
     ]
 
     static func decode(_ record: [UInt8]) -> [StoredItem]? {
@@ -104,7 +102,7 @@ struct CodecTests {
     @Test("a record with another salt or LSN is rejected")
     func recordIdentity() {
         var encoder = RecordEncoder()
-        encoder.add(CodecTests.items[0], entries: CodecTests.items[0].entries[...])
+        encoder.add(CodecTests.items[0])
         let header = encoder.finish(type: .batch, salt: 1, lsn: 2, durable: 1)
         encoder.record.withUnsafeBytes { raw in
             var other = header
@@ -148,7 +146,7 @@ struct CodecTests {
     func hostileBytes() {
         var random = Xoshiro256(seed: 2026)
         var encoder = RecordEncoder()
-        for item in CodecTests.items { encoder.add(item, entries: item.entries[...]) }
+        for item in CodecTests.items { encoder.add(item) }
         let body = Array(encoder.record[RecordHeader.size...])
         encoder.begin()
         encoder.add(
@@ -337,5 +335,12 @@ struct CodecTests {
         #expect(throws: DecodeError.malformed("first lsn")) {
             try head.withUnsafeBytes { raw in try WALFileHeader.decode(raw) }
         }
+    }
+}
+
+extension RecordEncoder {
+    fileprivate mutating func add(_ item: StoredItem) {
+        let entries = item.entries
+        add(item.head, entries: entries.span)
     }
 }

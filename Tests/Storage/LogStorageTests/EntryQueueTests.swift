@@ -19,7 +19,7 @@ import Testing
             switch random.below(6) {
             case 0..<3:
                 let count = random.below(random.chance(1, in: 8) ? 5000 : 60)
-                queue.append(contentsOf: entries(next..<next + count))
+                for entry in entries(next..<next + count) { queue.append(entry) }
                 model += entries(next..<next + count)
                 next += count
             case 3, 4:
@@ -40,7 +40,7 @@ import Testing
     @Test("a prefix ends with the entry that reaches the byte limit, or at the count limit", arguments: [0, 700, 1030])
     func first(removed: Int) {
         var queue = EntryQueue()
-        queue.append(contentsOf: entries(1..<4001, bytes: 84))
+        for entry in entries(1..<4001, bytes: 84) { queue.append(entry) }
         queue.removeFirst(removed)
         func first(_ limit: Int, _ bytes: Int) -> [LogIndex] {
             queue.first(limit, bytes: bytes).entries.joined().map(\.index)

@@ -96,3 +96,9 @@ extension LogStore {
         return entries
     }
 }
+
+extension LogWriter {
+    func submit(_ items: [LogItem], sync: SyncPolicy, completion: @escaping Completion<Void>) {
+        submit(LogBatch(items), sync: sync, completion: completion)
+    }
+}

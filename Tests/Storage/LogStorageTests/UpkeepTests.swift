@@ -291,7 +291,7 @@ struct UpkeepTests {
         }
         #expect(throws: StorageError.unknownGroup(group(1))) { try store.discardGroup(group: group(1)) }
         large[0].data.removeLast()
-        try store.stage([LogItem(group: group(1), entries: [Entry(term: 1, index: 1, data: large[0].data)])])
+        try store.stage(LogBatch([LogItem(group: group(1), entries: [Entry(term: 1, index: 1, data: large[0].data)])]))
     }
 
     @Test("a large segment is rewritten once most of it is dropped, or for a purge")

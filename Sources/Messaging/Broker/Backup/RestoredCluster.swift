@@ -103,7 +103,7 @@ package struct RestoredCluster: Sendable {
         of partition: PartitionID,
         after index: LogIndex,
         random: inout Xoshiro256
-    ) -> StorageRequest.Item {
+    ) -> LogItem {
         let change = MembershipChange.recover(voters: [node]).encoded()
         var entries = [Entry(term: term, index: index + 1, kind: .membership, data: change)]
         // Clients hold no positions in keys, so there is no epoch to renew.
@@ -113,6 +113,6 @@ package struct RestoredCluster: Sendable {
             entries.append(Entry(term: term, index: index + 2, data: batch.bytes))
         }
         let state = HardState(term: term, vote: node, commit: index + LogIndex(entries.count))
-        return StorageRequest.Item(group: GroupID(partition: partition), hardState: state, entries: entries)
+        return LogItem(group: GroupID(partition: partition), hardState: state, entries: entries)
     }
 }

@@ -159,7 +159,7 @@ package struct RecoveryPlan: Equatable, Sendable {
     /// The changes on one node's disk: first the `discarded` groups are removed, then all `items` take effect together.
     package struct Rewrite: Sendable {
         package var discarded: [GroupID] = []
-        package var items: [StorageRequest.Item] = []
+        package var items: [LogItem] = []
     }
 
     /// - Parameter random: generates the new epochs of the rooms.
@@ -196,7 +196,7 @@ package struct RecoveryPlan: Equatable, Sendable {
                 entries.append(Entry(term: term, index: last + 2, data: data))
             }
             let state = HardState(term: term, vote: report.node, commit: last + LogIndex(entries.count))
-            rewrite.items.append(StorageRequest.Item(group: group.id, hardState: state, entries: entries))
+            rewrite.items.append(LogItem(group: group.id, hardState: state, entries: entries))
         }
         return rewrite
     }

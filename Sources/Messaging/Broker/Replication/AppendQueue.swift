@@ -19,67 +19,61 @@ final class AppendQueue {
 
     private var nextTicket: UInt64 = 1
     /// The writes that storage has not confirmed, oldest first.
-    private var writes: Deque<Write> = []
-    private var heldMessages: Deque<RaftMessage> = []
+    private var writes = UniqueDeque<Write>()
+    private var heldMessages = UniqueDeque<RaftMessage>()
     // This turn's append.
-    private var items: [StorageRequest.Item] = []
+    private var batch = LogBatch()
     private var isKeysOnly = true
 
     private let context: ShardContext
 
     init(_ context: ShardContext) { self.context = context }
 
-    /// Handles the part of the replica's `Ready` that concerns storage.
-    func persist(_ replica: Replica) {
-        if replica.ready.mustSync {
-            write(replica)
-        } else if !replica.ready.messagesAfterAppend.isEmpty {
-            for message in replica.ready.messagesAfterAppend { deliver(message, from: replica) }
+    /// Takes the part of the replica's `Ready` that concerns storage.
+    @inline(__always)
+    func persist(_ ready: inout Ready, of replica: Replica) {
+        if ready.mustSync {
+            write(&ready, of: replica)
+        } else {
+            ready.messagesAfterAppend.drain { deliver($0, from: replica) }
         }
     }
 
     /// Adds the replica's entries and hard state to this turn's write.
-    private func write(_ replica: Replica) {
+    private func write(_ ready: inout Ready, of replica: Replica) {
         assert(
-            replica.ready.entries.isEmpty || !replica.receiver.isInstalling,
+            ready.entries.isEmpty || !replica.receiver.isInstalling,
             "no entry of the old log is written after the snapshot that replaces it"
         )
         replica.pendingAppends += 1
-        let vote = Replica.Vote(term: replica.raft.term, vote: replica.raft.currentVote())
+        let (vote, lastIndex) = replica.withRaft { (Replica.Vote(term: $0.term, vote: $0.currentVote()), $0.lastIndex) }
         assert(vote.term >= replica.syncedVote?.term ?? 0, "the stored term never decreases, even in a rebuilt replica")
-        if replica.keyOwner == nil || replica.syncedVote != vote { isKeysOnly = false }
-        if isKeysOnly, replica.ready.entries.contains(where: { SyncBarrier.isIn(entry: $0.data) }) {
-            isKeysOnly = false
+        if isKeysOnly {
+            isKeysOnly =
+                replica.keyOwner != nil && replica.syncedVote == vote
+                && !ready.entries.contains { SyncBarrier.isIn(entry: $0.data) }
         }
         replica.syncedVote = vote
-        items.append(
-            StorageRequest.Item(
-                group: replica.group,
-                hardState: replica.ready.hardState,
-                entries: replica.ready.entries
-            )
-        )
-        for message in replica.ready.messagesAfterAppend { heldMessages.append(message) }
         writes.append(
             Write(
                 ticket: nextTicket,
                 replica: replica,
-                term: replica.raft.term,
-                index: replica.ready.entries.last?.index ?? replica.withRaft { $0.lastIndex },
-                messageCount: replica.ready.messagesAfterAppend.count
+                term: vote.term,
+                index: ready.entries.isEmpty ? lastIndex : ready.entries[ready.entries.count - 1].index,
+                messageCount: ready.messagesAfterAppend.count
             )
         )
+        batch.add(replica.group, hardState: ready.hardState, taking: &ready.entries)
+        ready.messagesAfterAppend.drain { heldMessages.append($0) }
     }
 
     /// Hands this turn's append to storage.
     func submit() {
-        guard !items.isEmpty else { return }
-        context.output.storage.append(.append(ticket: nextTicket, items: items, isKeysOnly: isKeysOnly))
+        guard !batch.isEmpty else { return }
+        let next = LogBatch(sizedLike: batch)
+        context.output.storage.append(.append(ticket: nextTicket, exchange(&batch, with: next), isKeysOnly: isKeysOnly))
         nextTicket += 1
         isKeysOnly = true
-        let count = items.count
-        items = []
-        items.reserveCapacity(count)
     }
 
     func confirm(upTo ticket: UInt64) {
@@ -95,21 +89,29 @@ final class AppendQueue {
             assert(!replica.isRemoved, "a replica is not removed while it is being written")
             replica.pendingAppends -= 1
             replica.raft.onAppended(term: write.term, index: write.index)
-            replica.keyOwner?.runAhead(written: write.index)
+            if let keys = replica.keyOwner {
+                keys.runAhead(written: write.index)
+                // An owner that answers early may propose its next entry now.
+                replica.schedulePump()
+            }
             for _ in 0..<write.messageCount { deliver(heldMessages.removeFirst(), from: replica) }
-            replica.receiver.installWhenIdle()
-            replica.scheduleWork()
+            if replica.receiver.isReceiving {
+                replica.receiver.installWhenIdle()
+                replica.scheduleWork()
+            }
+            replica.schedulePumpIfReady()
         }
         assert(!writes.isEmpty || heldMessages.isEmpty, "every held message waits for a write")
     }
 
     /// A message to this node itself, such as a candidate's own vote, is stepped immediately.
-    private func deliver(_ message: RaftMessage, from replica: Replica) {
-        if message.to == context.settings.node {
+    private func deliver(_ message: consuming RaftMessage, from replica: Replica) {
+        let node = message.to
+        if node == context.settings.node {
             replica.raft.step(message)
             replica.scheduleWork()
         } else {
-            context.output.peers.append(Envelope(message.to, .raft(replica.group, message)))
+            context.output.peers.append(Envelope(node, .raft(replica.group, message)))
         }
     }
 }

@@ -35,47 +35,83 @@ final class EntryApplier {
     /// Applies committed entries, up to one that is slow. Raft hands out no more until all of them are applied.
     func apply(_ entries: [Entry], to replica: Replica) {
         assert(!replica.isFaulty, "a damaged replica applies nothing")
-        let (rooms, keys) = (replica.roomOwner, replica.keyOwner)
-        if let rooms { swap(&rooms.effects, &roomEffects) }
-        defer {
-            if let rooms { swap(&rooms.effects, &roomEffects) }
-            if !roomEffects.isEmpty { roomEffects.removeAll(keepingCapacity: true) }
+        switch replica.kind {
+        case .control:
+            let count = apply(entries, to: replica) { entry throws(DecodeError) in try controlFollower.apply(entry) }
+            if let count, count > 0 { noteApplied(upTo: entries[count - 1].index, replica) }
+        case .rooms(let rooms):
+            swap(&rooms.effects, &roomEffects)
+            let count = apply(entries, to: replica) { entry throws(DecodeError) in try apply(entry, to: rooms) }
+            if let count, count > 0 {
+                answer(upTo: entries[count - 1], rooms, replica)
+                if rooms.isHandingOver { rooms.advanceHandover() }
+            }
+            swap(&rooms.effects, &roomEffects)
+            roomEffects.clear()
+        case .keys(let keys):
+            let count = apply(entries, to: replica, while: { keys.admit($0) }) { entry throws(DecodeError) in
+                try apply(entry, to: keys)
+            }
+            guard let count else { return }
+            if count > 0 { answer(upTo: entries[count - 1], keys: keys, replica) }
+            guard count < entries.count else { return }
+            keys.slow.entries = Array(entries[count...])
+            if !keys.slow.isBusy { keys.begin(slow: .committed(keys.slow.entries.removeFirst())) }
         }
+    }
+
+    /// Returns how many entries it has applied, or nil if one cannot be decoded.
+    @inline(__always)
+    private func apply(
+        _ entries: [Entry],
+        to replica: Replica,
+        while admits: (Entry) -> Bool = { _ in true },
+        command: (Entry) throws(DecodeError) -> Void
+    ) -> Int? {
         var count = 0
-        for entry in entries {
+        while count < entries.count {
+            let entry = entries[count]
             assert(entry.index == entries[0].index + LogIndex(count), "entries are applied without gaps")
-            if let keys, !keys.admit(entry) { break }
+            guard admits(entry) else { break }
             assert(replica.applied ?? entry.index - 1 == entry.index - 1, "the state machine gets every entry")
             do throws(DecodeError) {
-                try apply(entry, to: replica)
+                if entry.kind == .command { try command(entry) } else { try applyRaftsOwn(entry, to: replica) }
             } catch {
-                return replica.fail(at: entry.index, "\(entry.kind): \(error)")
+                replica.fail(at: entry.index, "\(entry.kind): \(error)")
+                return nil
             }
             replica.saver.noteApplied(bytes: entry.data.count)
             replica.region?.sender?.feed.applied(entry)
             count += 1
         }
-        if count > 0 { applied(upTo: entries[count - 1], replica) }
-        guard let keys, count < entries.count else { return }
-        keys.slow.entries = Array(entries[count...])
-        if !keys.slow.isBusy { keys.begin(slow: .committed(keys.slow.entries.removeFirst())) }
+        return count
     }
 
-    private func applied(upTo last: Entry, _ replica: Replica) {
-        replica.raft.onApplied(last.index)
+    @inline(__always)
+    private func noteApplied(upTo index: LogIndex, _ replica: Replica) {
+        replica.raft.onApplied(index)
         assert(replica.raft.appliedIndex <= replica.raft.commitIndex, "only committed entries are applied")
-        assert(replica.applied ?? last.index >= last.index, "the state machine has all that Raft counts as applied")
-        guard let owner = replica.owner else { return }
+        assert(replica.applied ?? index >= index, "the state machine has all that Raft counts as applied")
+    }
+
+    @inline(__always)
+    private func answer(upTo last: Entry, _ owner: Owner, _ replica: Replica) {
+        noteApplied(upTo: last.index, replica)
+        if replica.saver.mayBeDue(applied: last.index) { replica.needsUpkeep = true }
         if let time = replica.commitTimer.applied(upTo: last, at: context.now) { context.counters.commits.add(time) }
         let isAnswered = owner.answersEarly
-        if !owner.isServing, last.term == replica.raft.term, replica.raft.role == .leader {
+        if !owner.isServing, replica.raft.role == .leader, last.term == replica.raft.term {
             ownerships.beginServing(replica, owner)
         }
         if owner.isServing, !isAnswered { owner.sendResults() }
-        replica.keyOwner?.neededForwarder()?.advance()
-        replica.keyOwner?.effects.removeAll(keepingCapacity: true)
-        owner.advanceHandover()
-        if replica.keyOwner != nil, !owner.isServing { context.relays[keys: owner.partition]?.replicaReads?.serve() }
+    }
+
+    private func answer(upTo last: Entry, keys: KeyOwner, _ replica: Replica) {
+        answer(upTo: last, keys, replica)
+        keys.neededForwarder()?.advance()
+        keys.effects.clear()
+        keys.advanceHandover()
+        if !keys.isServing { context.relays[keys: keys.partition]?.replicaReads?.serve() }
     }
 
     /// Resumes a partition after a slow command. Quick reads go next, and slow reads alternate with entries, so that a
@@ -90,7 +126,7 @@ final class EntryApplier {
             keys.answer(command)
             if case .committed(let entry) = command.work {
                 replica.saver.noteApplied(bytes: entry.data.count)
-                applied(upTo: entry, replica)
+                answer(upTo: entry, keys: keys, replica)
             }
         }
         keys.reads.serveQuick()
@@ -102,30 +138,30 @@ final class EntryApplier {
         replica.scheduleWork()
     }
 
-    private func apply(_ entry: Entry, to replica: Replica) throws(DecodeError) {
-        switch entry.kind {
-        case .noop:
-            replica.skip(to: entry.index)
-            if !entry.data.isEmpty { digests.reachBarrier(entry, in: replica) }
-        case .membership:
-            replica.skip(to: entry.index)
+    @inline(never)
+    private func applyRaftsOwn(_ entry: Entry, to replica: Replica) throws(DecodeError) {
+        replica.skip(to: entry.index)
+        if entry.kind == .membership {
             _ = try replica.raft.applyMembership(entry.data)
             memberships.applied(replica)
-        case .command:
-            switch replica.kind {
-            case .control: try controlFollower.apply(entry)
-            case .rooms(let owner):
-                let before = owner.effects.count + owner.withState { $0.roomsTouched }
-                try owner.apply(entry)
-                let steps = owner.effects.count + owner.withState { $0.roomsTouched } - before
-                context.hub.budget.spend(steps + WorkBudget.units(bytes: entry.data.count), on: .applying)
-            case .keys(let owner):
-                let before = owner.withState { $0.keyspace.version }
-                try owner.apply(entry)
-                // The version counts changes, expired keys among them. It jumps when a new owner takes over.
-                let changes = UInt16(clamping: owner.withState { $0.keyspace.version } &- before)
-                context.hub.budget.spend(Int(changes) / 4, on: .applying)
-            }
+        } else if !entry.data.isEmpty {
+            digests.reachBarrier(entry, in: replica)
         }
+    }
+
+    @inline(__always)
+    private func apply(_ entry: Entry, to owner: RoomOwner) throws(DecodeError) {
+        let before = owner.effects.count + owner.withState { $0.roomsTouched }
+        try owner.apply(entry)
+        let steps = owner.effects.count + owner.withState { $0.roomsTouched } - before
+        context.hub.budget.spend(steps + WorkBudget.units(bytes: entry.data.count), on: .applying)
+    }
+
+    private func apply(_ entry: Entry, to owner: KeyOwner) throws(DecodeError) {
+        let before = owner.withState { $0.keyspace.version }
+        try owner.apply(entry)
+        // The version counts changes, expired keys among them. It jumps when a new owner takes over.
+        let changes = UInt16(clamping: owner.withState { $0.keyspace.version } &- before)
+        context.hub.budget.spend(Int(changes) / 4, on: .applying)
     }
 }

@@ -21,6 +21,8 @@ final class RaftDriver {
     private var skippedReplicas: [Replica] = []
     /// The partitions with changes that are not in their tables yet.
     private var unflushedOwners: Deque<RoomOwner> = []
+    /// The work of the replica that is being pumped.
+    private var ready = Ready()
 
     private let context: ShardContext
     private let appends: AppendQueue
@@ -128,50 +130,74 @@ final class RaftDriver {
             replica.campaignAt = context.now
             elections.campaignIfDue(replica)
         }
-        replica.scheduleWork()
+        replica.schedulePumpIfReady()
     }
 
     // MARK: Outputs
 
     /// Proposes the owner's commands, and processes everything that the group has ready.
     func pump(_ replica: Replica) {
+        let owner = replica.owner
         replica.raft.advance(to: context.now)
-        if replica.raft.role == .leader, let owner = replica.owner {
-            replica.raft.throttle(context.links.congestedPeers(of: replica, limits: context.settings.link))
-            owner.propose()
-        }
+        propose(of: owner, replica)
         if replica.raft.postponeApplying(ofAtLeast: context.settings.longApplyBytes) {
             postponedReplicas.append(replica)
         }
         if pauseIfOverBudget(replica) { skippedReplicas.append(replica) }
-        while replica.raft.takeReadyIfAny(into: &replica.ready) {
-            process(replica)
+        while replica.raft.takeReadyIfAny(into: &ready) {
+            process(replica, owner)
             if pauseIfOverBudget(replica) { postponedReplicas.append(replica) }
             // A commit frees the pipeline for the commands gathered in the meantime.
-            if replica.raft.role == .leader { replica.owner?.propose() }
+            propose(of: owner, replica)
         }
+        guard exchange(&replica.needsUpkeep, with: false) else { return }
         if replica.group != .control, !replica.isFaulty { replica.saver.consider() }
         replica.roomOwner?.indexer.proceed()
     }
 
-    private func process(_ replica: Replica) {
+    @inline(__always)
+    private func propose(of owner: Owner?, _ replica: Replica) {
+        guard replica.raft.role == .leader, let owner else { return }
+        owner.propose()
+        guard replica.raft.heedsThrottle else { return }
+        replica.raft.throttle(context.links.congestedPeers(of: replica, limits: context.settings.link))
+    }
+
+    @inline(__always)
+    private func process(_ replica: Replica, _ owner: Owner?) {
         quiescence.wake(replica)
-        replica.owner?.closeReads()
-        if let soft = replica.ready.softState { ownerships.roleChanged(replica, to: soft) }
-        for message in replica.ready.messages { context.send(.raft(replica.group, message), to: message.to) }
-
-        appends.persist(replica)
-
-        if let descriptor = replica.ready.snapshot {
-            installer.replaceState(replica, descriptor)
-            replica.raft.onApplied(descriptor.index)
+        owner?.closeReads()
+        if let soft = ready.softState { ownerships.roleChanged(replica, to: soft) }
+        ready.messages.drain { message in
+            let node = message.to
+            context.send(.raft(replica.group, message), to: node)
         }
-        // A damaged replica applies nothing: the start of its log may be missing, and a snapshot will replace all of
-        // it.
-        if !replica.ready.committed.isEmpty, !replica.isFaulty { applier.apply(replica.ready.committed, to: replica) }
-        replica.owner?.serveReads(replica.ready.readStates)
-        for read in replica.ready.logReads { readLog(replica, read) }
-        for node in replica.ready.snapshotNeeded { replica.sender.begin(to: node) }
+
+        appends.persist(&ready, of: replica)
+
+        if case .some = ready.snapshot { replaceState(of: replica) }
+        if !ready.committed.isEmpty {
+            // A damaged replica applies nothing: the start of its log may be missing, and a snapshot will replace all
+            // of it.
+            if !replica.isFaulty { applier.apply(ready.committed, to: replica) }
+            ready.committed.clear()
+        }
+        owner?.serveReads(ready.readStates)
+        if !ready.logReads.isEmpty || !ready.snapshotNeeded.isEmpty { requestFromDisk(for: replica) }
+    }
+
+    @inline(never)
+    private func replaceState(of replica: Replica) {
+        guard let descriptor = ready.snapshot else { return }
+        installer.replaceState(replica, descriptor)
+        replica.raft.onApplied(descriptor.index)
+        replica.needsUpkeep = true
+    }
+
+    @inline(never)
+    private func requestFromDisk(for replica: Replica) {
+        for read in ready.logReads { readLog(replica, read) }
+        for node in ready.snapshotNeeded { replica.sender.begin(to: node) }
     }
 
     private func readLog(_ replica: Replica, _ read: LogRead) {
@@ -184,6 +210,7 @@ final class RaftDriver {
     // MARK: Pacing
 
     /// Returns true if the replica has entries to apply, which now wait for a later turn.
+    @inline(__always)
     private func pauseIfOverBudget(_ replica: Replica) -> Bool {
         !context.hub.budget.allows(.applying) && replica.group != .control && replica.raft.pauseApplying()
     }

@@ -10,8 +10,13 @@ final class Replica {
     private let context: ShardContext
     var raft: RaftNode
     private(set) var kind = Kind.control
-    var ready = Ready()
+    /// The objects in `kind`, for callers that need no `switch`. All are nil for the control group.
+    private(set) var owner: Owner?
+    private(set) var roomOwner: RoomOwner?
+    private(set) var keyOwner: KeyOwner?
     var isDirty = false
+    /// The next pump also checks whether a snapshot, a purge or an index is due.
+    var needsUpkeep = false
     /// The group no longer needs this replica, and its data is being removed from the disk.
     var isRemoved = false
     /// The term and vote that storage was last given. A change is always synced, whatever the setting for keys.
@@ -84,8 +89,12 @@ final class Replica {
         leaderLostAt = context.now
         switch state {
         case nil: kind = .control
-        case .rooms(let rooms): kind = .rooms(RoomOwner(self, rooms, context))
-        case .keys(let keys): kind = .keys(KeyOwner(self, keys, context))
+        case .rooms(let state):
+            let rooms = RoomOwner(self, state, context)
+            (kind, owner, roomOwner) = (.rooms(rooms), rooms, rooms)
+        case .keys(let state):
+            let keys = KeyOwner(self, state, context)
+            (kind, owner, keyOwner) = (.keys(keys), keys, keys)
         }
         saver = SnapshotSaver(self, lastIndex: snapshotIndex, context)
         sender = SnapshotSender(self, context)
@@ -98,11 +107,22 @@ final class Replica {
 
     /// Schedules the replica for this turn's work.
     func scheduleWork() {
+        needsUpkeep = true
+        schedulePump()
+    }
+
+    /// Schedules only the work on entries and messages: for the steps that every entry goes through.
+    @inline(__always)
+    func schedulePump() {
         // A late answer from the disk may concern a replica that was removed in the meantime.
         guard !isDirty, !isRemoved else { return }
         isDirty = true
         context.agenda.schedule(self)
     }
+
+    /// Like `schedulePump`, after an input that often leaves Raft nothing to do.
+    @inline(__always)
+    func schedulePumpIfReady() { if !isDirty, raft.hasReady() { schedulePump() } }
 
     /// Gives the leadership to another voter. An owner first empties its links.
     func transferLeadership(to node: NodeID) {
@@ -150,17 +170,6 @@ final class Replica {
     /// The group's index in per-group arrays.
     var row: Int { Int(group.rawValue) }
 
-    /// The partition's state machine and ownership. Nil for the control group.
-    var owner: Owner? {
-        switch kind {
-        case .control: nil
-        case .rooms(let owner): owner
-        case .keys(let owner): owner
-        }
-    }
-
-    var roomOwner: RoomOwner? { if case .rooms(let owner) = kind { owner } else { nil } }
-    var keyOwner: KeyOwner? { if case .keys(let owner) = kind { owner } else { nil } }
     var isServing: Bool { owner?.isServing ?? false }
 
     // MARK: The partition's state machine

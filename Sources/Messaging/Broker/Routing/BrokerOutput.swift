@@ -69,23 +69,10 @@ package struct Envelope: Sendable {
 /// A request to the disk. Replies arrive through the broker's `on…` methods. Replies to different kinds of requests may
 /// arrive in any order.
 package enum StorageRequest: Sendable {
-    /// The part of one group in a write-ahead batch.
-    package struct Item: Sendable {
-        package var group: GroupID
-        package var hardState: HardState?
-        package var entries: [Entry]
-
-        package init(group: GroupID, hardState: HardState? = nil, entries: [Entry]) {
-            self.group = group
-            self.hardState = hardState
-            self.entries = entries
-        }
-    }
-
     /// Append the items, make them durable, and then call `onDurable(ticket)`. Tickets are consecutive. With
     /// `isKeysOnly`, the items contain only commands on keys, which follow the sync setting for keys. Votes and
     /// guaranteed messages are always synced.
-    case append(ticket: UInt64, items: [Item], isKeysOnly: Bool)
+    case append(ticket: UInt64, LogBatch, isKeysOnly: Bool)
     /// Read entries `from...upTo` (about `maxBytes`, at least one), then call `onEntriesRead(token, entries)`.
     case read(token: UInt64, group: GroupID, from: LogIndex, upTo: LogIndex, maxBytes: Int)
     /// Read the first of these entries, which are in log order, and further ones until about `maxBytes` of the log have

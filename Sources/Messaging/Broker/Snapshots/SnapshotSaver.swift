@@ -72,6 +72,13 @@ final class SnapshotSaver {
 
     func noteApplied(effort: Int) { effortSince += effort }
 
+    /// Whether the entries up to `applied` may call for a snapshot that should not wait for the next tick.
+    @inline(__always)
+    func mayBeDue(applied: LogIndex) -> Bool {
+        applied - min(applied, lastIndex) >= context.settings.snapshotEntries
+            || bytesSince >= context.settings.snapshotBytes || context.disk == .full || effortSince > 0 && isReplayLong
+    }
+
     /// True if a restart would spend a second or more on commands that are short in the log, such as scripts. Large
     /// keyspaces wait for a second per 32 MB, so that their snapshots cost less than the commands do.
     private var isReplayLong: Bool {

@@ -79,7 +79,7 @@ final class ShardRuntime: @unchecked Sendable {
 
     private struct Append {
         var sync: SyncPolicy
-        var items: [LogItem]
+        var batch: LogBatch
     }
 
     private var lateness = LoopLateness()
@@ -340,12 +340,9 @@ final class ShardRuntime: @unchecked Sendable {
     private func store(_ request: StorageRequest) {
         let writer = node.writer
         switch request {
-        case .append(let ticket, let items, let isKeysOnly):
-            if isKeysOnly, items.count == 1, writeInline(items[0]) { return broker.onDurable(ticket: ticket) }
-            let append = Append(
-                sync: isKeysOnly ? keySyncPolicy : syncPolicy,
-                items: items.map { LogItem(group: $0.group, hardState: $0.hardState, entries: $0.entries) }
-            )
+        case .append(let ticket, let batch, let isKeysOnly):
+            if isKeysOnly, writeInline(batch) { return broker.onDurable(ticket: ticket) }
+            let append = Append(sync: isKeysOnly ? keySyncPolicy : syncPolicy, batch: batch)
             if appends.add(ticket, append, at: MonotonicClock.now()) { submit(ticket, append) }
         case .read(let token, let group, let from, let upTo, let maxBytes):
             writer.read(group: group, from: from, upTo: upTo, maxBytes: maxBytes) { [self] result in
@@ -452,13 +449,16 @@ final class ShardRuntime: @unchecked Sendable {
 
     /// Writes a single Redis key entry without the lists and completions of `submit`, which take longer than the write.
     /// Returns false if the entry must go through `submit`.
-    private func writeInline(_ item: StorageRequest.Item) -> Bool {
-        item.entries.count == 1 && appends.count == 0 && !node.disk.isGone
-            && node.writer.writeInline(item.entries[0], of: item.group, hardState: item.hardState, sync: keySyncPolicy)
+    private func writeInline(_ batch: LogBatch) -> Bool {
+        guard batch.parts.count == 1, batch.entries.count == 1, appends.count == 0, !node.disk.isGone else {
+            return false
+        }
+        let part = batch.parts[0]
+        return node.writer.writeInline(batch.entries[0], of: part.group, hardState: part.hardState, sync: keySyncPolicy)
     }
 
     private func submit(_ ticket: UInt64, _ append: Append) {
-        node.writer.submit(append.items, sync: append.sync) { [self] result in
+        node.writer.submit(append.batch, sync: append.sync) { [self] result in
             var error: StorageError?
             if case .failure(let reason) = result { error = reason }
             if shard.loop.inEventLoop {

@@ -267,7 +267,7 @@ struct Recoverer<D: Disk> {
             case .checkpoint(let groups):
                 for group in groups { note(group.group, group.incarnation) }
             case .items(let items):
-                for item in items { note(item.group, item.incarnation) }
+                for item in items { note(item.head.group, item.head.incarnation) }
             case .file, .damage: break
             }
         }
@@ -302,11 +302,12 @@ struct Recoverer<D: Disk> {
             var isChanged = false
             for index in items.indices.reversed() {
                 let item = items[index]
-                guard item.incarnation == incarnations[item.group], let first = item.entries.first?.index else {
+                guard item.head.incarnation == incarnations[item.head.group], let first = item.entries.first?.index
+                else {
                     continue
                 }
-                let from = replacedFrom[item.group] ?? .max
-                replacedFrom[item.group] = min(from, first)
+                let from = replacedFrom[item.head.group] ?? .max
+                replacedFrom[item.head.group] = min(from, first)
                 guard item.entries[item.entries.count - 1].index >= from else { continue }
                 items[index].entries.removeAll { $0.index >= from }
                 isChanged = true
@@ -350,7 +351,8 @@ struct Recoverer<D: Disk> {
         expectedLast[slot] = checkpoint.lastIndex
     }
 
-    private mutating func apply(_ item: StoredItem) throws(StorageError) {
+    private mutating func apply(_ stored: StoredItem) throws(StorageError) {
+        let item = stored.head
         let slot = try slot(item.group)
         if let hardState = item.hardState {
             state.groups[slot].hardState = hardState
@@ -368,7 +370,7 @@ struct Recoverer<D: Disk> {
             expectedLast[slot] = 0
         case nil: break
         }
-        if !item.entries.isEmpty { try replay(item.entries, slot) }
+        if !stored.entries.isEmpty { try replay(stored.entries, slot) }
     }
 
     /// Replays appended entries. Skips those that are already in segments: entries with the same index and term are
@@ -393,8 +395,8 @@ struct Recoverer<D: Disk> {
             state.groups[slot].restart(at: first)
             if before + 1 >= first { state.groups[slot].floor = floor }
         }
-        let item = StoredItem(group: state.groups[slot].group, incarnation: state.groups[slot].incarnation)
-        state.apply(item, entries: entries[from...], slot: slot)
+        let item = ItemHead(group: state.groups[slot].group, incarnation: state.groups[slot].incarnation)
+        state.apply(item, entries: entries.span.extracting(from..<entries.count), slot: slot)
     }
 
     private mutating func missing(_ slot: Int, _ indices: ClosedRange<LogIndex>) {

@@ -10,6 +10,14 @@ struct EntryQueue: RandomAccessCollection, Sendable {
     private struct Chunk {
         var entries: [Entry] = []
         var bytes = 0
+
+        init() { entries.reserveCapacity(64) }
+
+        @inline(__always)
+        mutating func append(_ entry: consuming Entry) {
+            bytes += entry.storedBytes
+            entries.append(entry)
+        }
     }
 
     /// All but the last have `chunkSize` entries.
@@ -27,14 +35,11 @@ struct EntryQueue: RandomAccessCollection, Sendable {
         return chunks[slot / EntryQueue.chunkSize].entries[slot % EntryQueue.chunkSize]
     }
 
-    mutating func append(contentsOf entries: ArraySlice<Entry>) {
-        for entry in entries {
-            if (removed + count) % EntryQueue.chunkSize == 0 { chunks.append(Chunk()) }
-            let last = chunks.count - 1
-            chunks[last].entries.append(entry)
-            chunks[last].bytes += entry.storedBytes
-            count += 1
-        }
+    @inline(__always)
+    mutating func append(_ entry: consuming Entry) {
+        if (removed + count) % EntryQueue.chunkSize == 0 { chunks.append(Chunk()) }
+        chunks[chunks.count - 1].append(entry)
+        count += 1
     }
 
     mutating func removeAll() { self = EntryQueue() }

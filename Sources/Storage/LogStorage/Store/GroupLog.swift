@@ -76,20 +76,28 @@ struct GroupLog: Sendable {
         return snapshotIndex > last && index == snapshotIndex + 1
     }
 
-    /// Appends entries for which `accepts` returned true. They replace everything from their first index on.
-    mutating func accept(_ entries: ArraySlice<Entry>) {
-        guard let from = entries.first?.index else { return }
+    /// The error for entries from `index` on that do not continue a log that ends at `last`.
+    func refusal(of index: LogIndex, after last: LogIndex) -> StorageError {
+        .notContiguous(group: group, first: first, last: last, given: index)
+    }
+
+    /// Appends one or more entries that the log `accepts`. They replace everything from their first index on.
+    mutating func accept(_ entries: Span<Entry>) {
+        let from = entries[0].index
         if from > last + 1 {
             restart(at: from)
         } else if from <= last {
             truncate(to: from - 1)
         }
         if termStarts.isEmpty { termStarts.append(TermStart(index: first - 1, term: 0)) }
-        for entry in entries where termStarts[termStarts.count - 1].term != entry.term {
-            termStarts.append(TermStart(index: entry.index, term: entry.term))
+        for row in entries.indices {
+            let entry = entries[row]
+            if termStarts[termStarts.count - 1].term != entry.term {
+                termStarts.append(TermStart(index: entry.index, term: entry.term))
+            }
+            memory.append(entry)
         }
-        memory.append(contentsOf: entries)
-        assert(last == entries.last?.index, "the log ends with the appended entries")
+        assert(last == from + LogIndex(entries.count - 1), "the log ends with the appended entries")
         isDiscarded = false
     }
 

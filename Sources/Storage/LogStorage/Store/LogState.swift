@@ -46,8 +46,12 @@ struct LogState: Sendable {
     var statistics = LogStatistics()
 
     /// Returns the slot of a group, and creates one for a new group.
+    @inline(__always)
     mutating func slot(of group: GroupID, isFaulty: Bool = false) -> Int {
-        if let slot = slots[group] { return slot }
+        slots[group] ?? addSlot(for: group, isFaulty: isFaulty)
+    }
+
+    private mutating func addSlot(for group: GroupID, isFaulty: Bool) -> Int {
         slots[group] = groups.count
         groups.append(GroupLog(group: group))
         groups[groups.count - 1].isFaulty = isFaulty
@@ -81,7 +85,7 @@ struct LogState: Sendable {
 
     /// Applies one item of a record that was written or is being replayed: updates the group's log, and notes which
     /// file contains the entries.
-    mutating func apply(_ item: StoredItem, entries: ArraySlice<Entry>, slot: Int) {
+    mutating func apply(_ item: ItemHead, entries: Span<Entry>, slot: Int) {
         if let state = item.hardState { groups[slot].hardState = state }
         if let floor = item.floor { groups[slot].floor = max(groups[slot].floor, floor) }
         switch item.change {
@@ -92,8 +96,9 @@ struct LogState: Sendable {
             replaceLog(slot, with: empty)
         case .newIncarnation, nil: break
         }
-        guard let from = entries.first?.index, let to = entries.last?.index else { return }
-        if from <= groups[slot].last || from > groups[slot].last + 1 { unpin(slot, from: from) }
+        guard !entries.isEmpty else { return }
+        let (from, to) = (entries[0].index, entries[entries.count - 1].index)
+        if from != groups[slot].last + 1 { unpin(slot, from: from) }
         groups[slot].accept(entries)
         activeIndices[slot] = to
     }

@@ -11,7 +11,7 @@ extension LogStore {
     /// with `.full` if the disk is full: then try again later.
     @discardableResult
     package func append(_ items: [LogItem]) throws(StorageError) -> UInt64 {
-        try stage(items)
+        try stage(LogBatch(items))
         return try writeStaged()
     }
 
@@ -27,23 +27,24 @@ extension LogStore {
     /// Checks items and adds them to the next record. Items that are refused leave no trace, so the items of many
     /// callers can share a record.
     @_specialize(where D == PosixDisk)
-    package func stage(_ items: [LogItem]) throws(StorageError) {
-        for item in items {
-            for entry in item.entries where entry.data.count > LogLimits.entryData {
-                throw .tooLarge(field: "entry", size: entry.data.count, limit: LogLimits.entryData)
-            }
+    package func stage(_ batch: LogBatch) throws(StorageError) {
+        if batch.dataBytes > LogLimits.entryData,
+            let entry = batch.entries.first(where: { $0.data.count > LogLimits.entryData })
+        {
+            throw .tooLarge(field: "entry", size: entry.data.count, limit: LogLimits.entryData)
         }
-        let slots = try locked { (state) throws(StorageError) in
+        try locked { (state) throws(StorageError) in
             try state.checkUsable()
-            return try self.place(items, in: &state)
+            try self.writer.ends.place(batch, in: &state)
         }
-        for (item, placed) in zip(items, slots) {
-            try stage(
-                StoredItem(group: item.group, incarnation: placed.incarnation, hardState: item.hardState),
-                entries: item.entries,
-                slot: placed.slot
-            )
-        }
+        var next = StagedRecord.Position()
+        while !writer.record.add(batch, from: &next, places: writer.ends.places) { _ = try emit() }
+    }
+
+    /// Stages an item without entries. Nothing else may be staged.
+    func stage(change item: ItemHead, slot: Int) {
+        assert(writer.record.isEmpty, "a change is a record of its own")
+        writer.record.add(item, slot: slot)
     }
 
     /// Writes the staged items as one record, and makes them visible to readers. Returns the LSN of the last record
@@ -51,42 +52,36 @@ extension LogStore {
     @_specialize(where D == PosixDisk)
     @discardableResult
     package func writeStaged() throws(StorageError) -> UInt64 {
-        let lsn = try emit()
-        writer.batchNumber += 1
-        return lsn
+        defer { writer.ends.forget() }
+        return try emit()
     }
 
-    /// Writes the staged record in the middle of a batch. It does not advance `batchNumber`, so the staged ends of the
-    /// logs stay valid for the rest of the batch.
+    /// Writes the staged record in the middle of a batch. The staged ends of the logs stay valid for the rest of it.
+    @_specialize(where D == PosixDisk)
     private func emit() throws(StorageError) -> UInt64 {
-        guard !writer.encoder.isEmpty else { return writer.nextLSN - 1 }
+        guard !writer.record.isEmpty else { return writer.nextLSN - 1 }
         do throws(StorageError) {
             try locked { (state) throws(StorageError) in try state.checkUsable() }
             // Uses the uncompressed size, so that whether a record fits does not depend on compression.
-            let bound = RecordHeader.size * 2 + writer.encoder.bodyLength + writer.encoder.groupCount * 4
+            let bound = RecordHeader.size * 2 + writer.record.encoder.bodyLength + writer.record.encoder.groupCount * 4
             let isFull = writer.plainBytes >= plainCapacity
             if writer.file == nil || writer.isCutOff || isFull || writer.offset + bound > writer.capacity {
                 try rotate(reserving: bound)
             }
             try write(type: .batch)
         } catch {
-            forgetStaged()
-            writer.batchNumber += 1
+            writer.record.removeAll()
+            writer.ends.forget()
             throw error
         }
-        let (lsn, end, rows) = (writer.nextLSN - 1, writer.offset, writer.staged.indices)
-        var entries = 0
-        for row in rows {
-            guard let first = writer.staged[row].entries.first?.index else { continue }
-            writer.noteUnsynced(writer.staged[row].slot, from: first)
-            entries += writer.staged[row].entries.count
-        }
+        let (lsn, end) = (writer.nextLSN - 1, writer.offset)
+        let (items, entries) = (writer.record.itemCount, writer.record.entryCount)
         writer.entries += entries
-        shared.withLock { [entries] state in
-            state.noteWritten(lsn, end: end, items: rows.count, entries: entries)
-            for part in writer.staged { state.apply(part.item, entries: part.entries, slot: part.slot) }
+        shared.withLock { state in
+            state.noteWritten(lsn, end: end, items: items, entries: entries)
+            writer.publish(to: &state)
         }
-        forgetStaged()
+        writer.record.removeAll()
         return lsn
     }
 
@@ -94,26 +89,26 @@ extension LogStore {
     /// be true for it, and nothing may be staged.
     @_specialize(where D == PosixDisk)
     package func append(_ entry: Entry, of group: GroupID, hardState: HardState?) throws(StorageError) {
-        assert(writer.encoder.isEmpty, "nothing is staged")
+        assert(writer.record.isEmpty, "nothing is staged")
         assert(hasSpace(bytes: entry.data.count, items: 1), "the entry fits in the active file")
         let (slot, incarnation) = try locked { (state) throws(StorageError) in
             try state.checkUsable()
             let slot = state.slot(of: group)
             guard state.groups[slot].last + 1 == entry.index else {
-                throw self.refusal(state.groups[slot], state.groups[slot].last, entry.index)
+                throw state.groups[slot].refusal(of: entry.index, after: state.groups[slot].last)
             }
             return (slot, state.groups[slot].incarnation)
         }
-        let item = StoredItem(group: group, incarnation: incarnation, hardState: hardState)
-        let entries = [entry][...]
-        writer.encoder.add(item, entries: entries)
-        defer { writer.encoder.begin() }
+        let item = ItemHead(group: group, incarnation: incarnation, hardState: hardState)
+        let entries = CollectionOfOne(entry)
+        writer.record.encoder.add(item, entries: entries.span)
+        defer { writer.record.encoder.begin() }
         try write(type: .batch)
-        writer.noteUnsynced(slot, from: entry.index)
+        writer.unsynced.note(slot, from: entry.index)
         let (lsn, end) = (writer.nextLSN - 1, writer.offset)
         shared.withLock { state in
             state.noteWritten(lsn, end: end, items: 1, entries: 1)
-            state.apply(item, entries: entries, slot: slot)
+            state.apply(item, entries: entries.span, slot: slot)
         }
     }
 
@@ -136,7 +131,7 @@ extension LogStore {
         try locked { (state) throws(StorageError) in try state.checkUsable() }
         if writer.isCutOff { try rotate() }
         guard let file = writer.file, writer.durableLSN < writer.nextLSN - 1 else { return nil }
-        return LogSync(file: file, lsn: writer.nextLSN - 1, entries: writer.takeUnsynced())
+        return LogSync(file: file, lsn: writer.nextLSN - 1, entries: writer.unsynced.take())
     }
 
     /// Waits for the disk. Belongs to neither side, so appends can continue in the meantime.
@@ -153,7 +148,7 @@ extension LogStore {
     @discardableResult
     package func endSync(_ sync: LogSync, _ error: DiskError?) throws(StorageError) -> UInt64 {
         if let error {
-            for (slot, first) in sync.entries { writer.noteUnsynced(slot, from: first) }
+            for (slot, first) in sync.entries { writer.unsynced.note(slot, from: first) }
             let failure = StorageError(error)
             guard case .full = failure else { throw poison(error) }
             writer.isCutOff = true
@@ -180,94 +175,16 @@ extension LogStore {
     /// some record says that the last batch is durable, recovery could mistake damage to that batch for a torn tail.
     package func noteDurable() throws(StorageError) {
         try locked { (state) throws(StorageError) in try state.checkUsable() }
-        guard hasUnnotedDurable, writer.file != nil, !writer.isCutOff, writer.encoder.isEmpty,
+        guard hasUnnotedDurable, writer.file != nil, !writer.isCutOff, writer.record.isEmpty,
             writer.offset + RecordHeader.size <= writer.capacity
         else { return }
-        defer { forgetStaged() }
+        defer { writer.record.removeAll() }
         try write(type: .durablePosition)
         let (lsn, end) = (writer.nextLSN - 1, writer.offset)
         shared.withLock { state in
             state.writtenLSN = lsn
             state.active?.end = end
         }
-    }
-
-    // MARK: - Staging
-
-    func place(_ items: [LogItem], in state: inout LogState) throws(StorageError) -> [(slot: Int, incarnation: UInt64)]
-    {
-        var placed: [(slot: Int, incarnation: UInt64)] = []
-        placed.reserveCapacity(items.count)
-        // Where each group's log ends after the items checked so far. Only stored if all items are valid.
-        var ends: [(slot: Int, last: LogIndex)] = []
-        ends.reserveCapacity(items.count)
-        for item in items {
-            let slot = state.slot(of: item.group)
-            placed.append((slot, state.groups[slot].incarnation))
-            guard let first = item.entries.first?.index else { continue }
-            let before = ends.last { $0.slot == slot }?.last ?? stagedEnd(slot) ?? state.groups[slot].last
-            guard state.groups[slot].accepts(first, after: before) else {
-                throw refusal(state.groups[slot], before, first)
-            }
-            var next = first
-            for entry in item.entries {
-                guard entry.index == next, next < .max else { throw refusal(state.groups[slot], before, entry.index) }
-                next += 1
-            }
-            ends.append((slot, next - 1))
-        }
-        for end in ends { setStagedEnd(end.slot, end.last) }
-        return placed
-    }
-
-    private func refusal(_ log: GroupLog, _ last: LogIndex, _ given: LogIndex) -> StorageError {
-        .notContiguous(group: log.group, first: log.first, last: last, given: given)
-    }
-
-    private func stagedEnd(_ slot: Int) -> LogIndex? {
-        guard slot < writer.stagedBatch.count, writer.stagedBatch[slot] == writer.batchNumber else { return nil }
-        return writer.stagedLast[slot]
-    }
-
-    private func setStagedEnd(_ slot: Int, _ last: LogIndex) {
-        while writer.stagedBatch.count <= slot {
-            writer.stagedBatch.append(0)
-            writer.stagedLast.append(0)
-        }
-        writer.stagedBatch[slot] = writer.batchNumber
-        writer.stagedLast[slot] = last
-    }
-
-    /// Adds one item. A large one is split over several records.
-    func stage(_ item: StoredItem, entries: [Entry], slot: Int) throws(StorageError) {
-        var part = item
-        var from = 0
-        repeat {
-            var to = from
-            var size = 64
-            while to < entries.count, to == from || size < LogLimits.batchBytes {
-                size += entries[to].data.count + 16
-                to += 1
-            }
-            if !writer.encoder.isEmpty,
-                writer.encoder.bodyLength + size > LogLimits.batchBytes
-                    || writer.encoder.groupCount >= LogLimits.groupsPerRecord
-            {
-                _ = try emit()
-            }
-            let slice = entries[from..<to]
-            writer.encoder.add(part, entries: slice)
-            writer.staged.append(StagedItem(slot: slot, item: part, entries: slice))
-            part.hardState = nil
-            part.floor = nil
-            part.change = nil
-            from = to
-        } while from < entries.count
-    }
-
-    func forgetStaged() {
-        writer.encoder.begin()
-        writer.staged.removeAll(keepingCapacity: true)
     }
 
     // MARK: - Files
@@ -292,7 +209,7 @@ extension LogStore {
 
     /// Seals the active write-ahead file before it is full, and begins the next one.
     package func beginFile() throws(StorageError) {
-        guard writer.encoder.isEmpty else { return }
+        guard writer.record.isEmpty else { return }
         try rotate()
     }
 
@@ -302,7 +219,7 @@ extension LogStore {
         guard let file = writer.file else { return }
         invariant(!writer.isCutOff, "nothing is appended to a file whose sync has failed", "\(file.path)")
         assert(writer.offset % RecordHeader.alignment == 0, "records are aligned")
-        let header = writer.encoder.finish(
+        let header = writer.record.encoder.finish(
             type: type,
             salt: writer.header.salt,
             lsn: writer.nextLSN,
@@ -310,9 +227,9 @@ extension LogStore {
         )
         let end = writer.offset + header.totalLength
         assert(end <= writer.capacity, "a record fits in the preallocated file")
-        writer.encoder.fill(LogStore.restOfPage(from: writer.offset, to: end, capacity: writer.capacity))
+        writer.record.encoder.fill(LogStore.restOfPage(from: writer.offset, to: end, capacity: writer.capacity))
         do throws(DiskError) {
-            try disk.writeAll(file, writer.encoder.record, at: writer.offset)
+            try disk.writeAll(file, writer.record.encoder.record, at: writer.offset)
         } catch {
             let failure = StorageError(error)
             guard case .full = failure else { throw poison(error) }
@@ -388,12 +305,11 @@ extension LogStore {
         writer.nextLSN = last + 1
         writer.durableLSN = last
         writer.isCutOff = false
-        let taken = writer.unsyncedSlots
-        writer.forgetUnsynced()
+        let taken = writer.unsynced.take()
         shared.withLock { state in
             state.seal()
             state.active = (DataDirectory.walName(sequence), sequence, start)
-            for slot in taken where !state.groups[slot].memory.isEmpty {
+            for (slot, _) in taken where !state.groups[slot].memory.isEmpty {
                 state.activeIndices[slot] = state.groups[slot].last
             }
             state.writtenLSN = last
@@ -413,13 +329,13 @@ extension LogStore {
         var last = header.firstLSN
         var plainBytes = 0
         var encoder = RecordEncoder()
-        let (slots, firsts) = (writer.unsyncedSlots, writer.unsynced)
+        let unsynced = writer.unsynced.all
         let parts = shared.withLock { state in
-            slots.map { slot -> (StoredItem, ArraySlice<Entry>) in
+            unsynced.map { slot, first -> (ItemHead, ArraySlice<Entry>) in
                 let log = state.groups[slot]
-                let from = firsts[slot] > log.flushedUpTo ? Int(firsts[slot] - log.flushedUpTo - 1) : 0
+                let from = first > log.flushedUpTo ? Int(first - log.flushedUpTo - 1) : 0
                 return (
-                    StoredItem(group: log.group, incarnation: log.incarnation), Array(log.memory.dropFirst(from))[...]
+                    ItemHead(group: log.group, incarnation: log.incarnation), Array(log.memory.dropFirst(from))[...]
                 )
             }
         }
@@ -434,7 +350,7 @@ extension LogStore {
                 rest = rest.dropFirst(part.count)
                 last += 1
                 encoder.begin()
-                encoder.add(item, entries: part)
+                encoder.add(item, entries: part.span)
                 let record = encoder.finish(type: .batch, salt: header.salt, lsn: last, durable: header.firstLSN - 1)
                 bytes += encoder.record
                 plainBytes += record.plainLength
@@ -490,13 +406,6 @@ extension LogStore {
     }
 }
 
-/// An item of the record that is being built.
-struct StagedItem: Sendable {
-    let slot: Int
-    let item: StoredItem
-    let entries: ArraySlice<Entry>
-}
-
 /// A sync that has begun.
 package struct LogSync: Sendable {
     fileprivate let file: DiskFile
@@ -506,19 +415,12 @@ package struct LogSync: Sendable {
 }
 
 extension LogStore.WriteAheadFile {
-    mutating func takeUnsynced() -> [(slot: Int, first: LogIndex)] {
-        defer { forgetUnsynced() }
-        return unsyncedSlots.map { ($0, unsynced[$0]) }
-    }
-
-    mutating func noteUnsynced(_ slot: Int, from index: LogIndex) {
-        while unsynced.count <= slot { unsynced.append(0) }
-        if unsynced[slot] == 0 { unsyncedSlots.append(slot) }
-        unsynced[slot] = unsynced[slot] == 0 ? index : min(unsynced[slot], index)
-    }
-
-    mutating func forgetUnsynced() {
-        for slot in unsyncedSlots { unsynced[slot] = 0 }
-        unsyncedSlots.removeAll(keepingCapacity: true)
+    /// Enters the items of the record that was just written into their logs.
+    @inline(__always)
+    mutating func publish(to state: inout LogState) {
+        record.forEachItem { item, entries, slot in
+            if !entries.isEmpty { unsynced.note(slot, from: entries[0].index) }
+            state.apply(item, entries: entries, slot: slot)
+        }
     }
 }

@@ -62,7 +62,7 @@ extension LogStore {
         try writeStaged()
         // Term and vote outlive the log. This record repeats them, so that they survive if older records become
         // unreadable.
-        let item = StoredItem(
+        let item = ItemHead(
             group: log.group,
             incarnation: log.incarnation,
             hardState: hardState,
@@ -72,7 +72,7 @@ extension LogStore {
         )
         let floor = shared.withLock { $0.groups[slot].floor }
         do throws(StorageError) {
-            try stage(item, entries: [], slot: slot)
+            stage(change: item, slot: slot)
             try writeStaged()
             // If the sync finds the disk full, the old log stays in effect.
             _ = try sync()
@@ -94,7 +94,7 @@ extension LogStore {
         kept.commit = 0
         let incarnation = log.incarnation + 1
         try commit(
-            StoredItem(group: group, incarnation: incarnation, hardState: kept, change: .discarded),
+            ItemHead(group: group, incarnation: incarnation, hardState: kept, change: .discarded),
             slot: slot
         )
         shared.withLock { $0.holdsDropped = true }
@@ -112,13 +112,13 @@ extension LogStore {
         // A floor inside the first segment removes no file yet, but `clean` may trim that segment.
         guard floor > log.first else { return false }
         guard floor > log.floor else { return true }
-        try commit(StoredItem(group: group, incarnation: log.incarnation, floor: floor), slot: slot)
+        try commit(ItemHead(group: group, incarnation: log.incarnation, floor: floor), slot: slot)
         return true
     }
 
-    private func commit(_ item: StoredItem, slot: Int) throws(StorageError) {
+    private func commit(_ item: ItemHead, slot: Int) throws(StorageError) {
         try writeStaged()
-        try stage(item, entries: [], slot: slot)
+        stage(change: item, slot: slot)
         try writeStaged()
         _ = try sync()
     }

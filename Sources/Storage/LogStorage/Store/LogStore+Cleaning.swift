@@ -15,7 +15,7 @@ extension LogStore {
     /// are removed once `flushStep` has moved the entries that are still needed. Fails with `.full` like an append:
     /// then try again later.
     package func clean() throws(StorageError) {
-        guard holdsDropped, writer.encoder.isEmpty else { return }
+        guard holdsDropped, writer.record.isEmpty else { return }
         try rotate(recycling: false)
         shared.withLock { state in
             state.holdsDropped = false

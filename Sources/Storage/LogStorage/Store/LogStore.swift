@@ -37,19 +37,13 @@ package final class LogStore<D: Disk>: @unchecked Sendable {
         var durableLSN: UInt64
         /// The newest durable position that a written record contains.
         var notedLSN: UInt64 = 0
-        var encoder = RecordEncoder()
+        var record = StagedRecord()
+        var ends = StagedEnds()
         /// A sync found the disk full. The data that it should have written may be lost although it can still be read,
         /// and another sync would not report that. The file is therefore only valid up to the durable position, and
         /// nothing is appended to it.
         var isCutOff = false
-        /// By slot: the first index written since the last sync, or 0. `unsyncedSlots` lists the slots that are not 0.
-        var unsynced: [LogIndex] = []
-        var unsyncedSlots: [Int] = []
-        var staged: [StagedItem] = []
-        /// By slot: the last index of the log including staged items. Only valid if `stagedBatch` equals `batchNumber`.
-        var stagedLast: [LogIndex] = []
-        var stagedBatch: [UInt64] = []
-        var batchNumber: UInt64 = 1
+        var unsynced = UnsyncedEntries()
         var salts: Xoshiro256
     }
 

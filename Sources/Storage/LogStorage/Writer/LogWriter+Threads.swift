@@ -136,7 +136,7 @@ extension LogWriter {
     func writeInline(_ submission: Submission) {
         var outcome: Result<Void, StorageError>?
         var left = Leftover.unpromised
-        if case .items(let items) = submission.work, store.hasSpace(bytes: submission.bytes, items: items.count),
+        if case .items(let items) = submission.work, store.hasSpace(bytes: submission.bytes, items: items.parts.count),
             store.sealedFiles <= store.settings.sealedFileLimit
         {
             let written = write([submission], isDirty: false)
@@ -191,7 +191,7 @@ extension LogWriter {
         var bytes = 0
         var count = 0
         for submission in inbox.submissions {
-            if case .items(let list) = submission.work { items += list.count }
+            if case .items(let list) = submission.work { items += list.parts.count }
             bytes += submission.bytes
             if count > 0, items > batchItems || bytes > batchBytes { break }
             count += 1

@@ -36,7 +36,7 @@ package final class LogWriter: Sendable {
     }
 
     enum Work: Sendable {
-        case items([LogItem])
+        case items(LogBatch)
         /// A change that the maintenance thread has prepared. It syncs by itself.
         case change(@Sendable (any LogBackend) -> Result<Void, StorageError>)
     }
@@ -138,10 +138,8 @@ package final class LogWriter: Sendable {
 
     /// Appends items, and calls `completion` when they are as durable as `sync` demands. After a failure, none of them
     /// may be acknowledged. After `.full`, they may be submitted again.
-    package func submit(_ items: [LogItem], sync: SyncPolicy, completion: @escaping Completion<Void>) {
-        var bytes = 0
-        for item in items { for entry in item.entries { bytes += entry.data.count + 16 } }
-        submit(.items(items), sync, bytes: bytes, completion)
+    package func submit(_ batch: LogBatch, sync: SyncPolicy, completion: @escaping Completion<Void>) {
+        submit(.items(batch), sync, bytes: batch.dataBytes + 16 * batch.entries.count, completion)
     }
 
     private func submit(_ work: Work, _ policy: SyncPolicy, bytes: Int, _ completion: @escaping Completion<Void>) {

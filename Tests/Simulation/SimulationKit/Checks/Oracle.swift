@@ -101,7 +101,7 @@ final class Oracle {
     // MARK: Entries
 
     /// Log matching: an index and a term name one entry.
-    func handedOut(_ item: StorageRequest.Item, _ node: SimulatedNode) {
+    func handedOut(_ item: LogItem, _ node: SimulatedNode) {
         let group = Int(item.group.rawValue)
         for entry in item.entries {
             let key = EntryKey(index: entry.index, term: entry.term)
@@ -142,7 +142,7 @@ final class Oracle {
 
     // MARK: Disks
 
-    func becameDurable(_ item: StorageRequest.Item, _ node: SimulatedNode) {
+    func becameDurable(_ item: LogItem, _ node: SimulatedNode) {
         let group = Int(item.group.rawValue)
         if let state = item.hardState {
             promises[node.index][group].term = state.term

@@ -11,7 +11,8 @@ import Rooms
 extension SimulatedCluster {
     func store(_ request: StorageRequest, shard: Int, at node: SimulatedNode) {
         switch request {
-        case .append(let ticket, let items, _):
+        case .append(let ticket, let batch, _):
+            let items = batch.items
             for item in items {
                 oracle.handedOut(item, node)
                 log { "node \(node.id) ticket \(ticket): \(SimulatedCluster.summary(item))" }
@@ -37,7 +38,7 @@ extension SimulatedCluster {
         return node.stalledUntil > now ? (node.stalledUntil - now) + delay : delay
     }
 
-    private static func summary(_ item: StorageRequest.Item) -> String {
+    private static func summary(_ item: LogItem) -> String {
         var text = "\(item.group)"
         if let state = item.hardState {
             text += " term \(state.term) vote \(state.vote.map { "\($0)" } ?? "none") commit \(state.commit)"
@@ -59,9 +60,7 @@ extension SimulatedCluster {
         while batch.count < most, batch.count < node.appends.count {
             let append = node.appends[batch.count]
             batch.append(append)
-            for item in append.items {
-                items.append(LogItem(group: item.group, hardState: item.hardState, entries: item.entries))
-            }
+            items += append.items
         }
         do throws(StorageError) {
             try store.append(items)

@@ -32,7 +32,7 @@ final class SimulatedDirectLog: DirectLog {
             node.cluster.fail("node \(node.id): \(error), but no disk fault was injected")
             return false
         }
-        let item = StorageRequest.Item(group: group, entries: [entry])
+        let item = LogItem(group: group, entries: [entry])
         node.cluster.oracle.handedOut(item, node)
         node.cluster.oracle.becameDurable(item, node)
         node.cluster.sometimes.note(.writtenAtOnce)

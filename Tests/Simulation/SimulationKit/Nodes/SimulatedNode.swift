@@ -95,7 +95,7 @@ final class SimulatedNode {
     struct Append {
         var shard: Int
         var ticket: UInt64
-        var items: [StorageRequest.Item]
+        var items: [LogItem]
     }
     struct Job {
         var shard: Int
