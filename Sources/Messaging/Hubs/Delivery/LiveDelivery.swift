@@ -31,38 +31,40 @@ final class LiveDelivery {
 
     /// - Parameter epoch: 0 for best-effort messages.
     func deliver(_ publications: [Publication], in name: RoomName, epoch: UInt64) {
-        guard let room = registry.room(named: name), registry[room].isLive else { return }
+        guard let room = registry.room(named: name) else { return }
+        let state = registry[room]
+        guard state.isLive else { return }
         // Without a position, earlier stored messages may be missing. `DeliveryClassChanges` delivers them in order.
-        guard epoch == 0 || registry[room].next > 0 else { return }
-        guard registry[room].isStored, epoch != 0 else {
+        guard epoch == 0 || state.next > 0 else { return }
+        guard state.isStored, epoch != 0 else {
             registry.noteBroadcast(in: room)
             for var publication in publications {
                 // A stored message keeps its id, although a best-effort subscription has no epoch to derive it from.
                 publication.formerEpoch = publication.originalEpoch(in: epoch)
                 context.emit(.broadcast(room, publication))
             }
-            for slot in registry[room].behind { offer(bestEffort: publications, to: slot, in: room) }
+            for slot in state.behind { offer(bestEffort: publications, to: slot, in: room) }
             if epoch != 0, let last = publications.last {
-                registry[room].epoch = epoch
-                registry[room].next = last.offset + 1
+                state.epoch = epoch
+                state.next = last.offset + 1
             }
             return
         }
-        guard epoch == registry[room].epoch, let first = publications.first, let last = publications.last,
-            last.offset >= registry[room].next
-        else { return }
-        skip(to: first.offset, in: room)
-        let next = registry[room].next
-        registry[room].next = last.offset + 1
-        registry[room].advancedAt = context.now
-        if !registry[room].live.isEmpty {
+        guard epoch == state.epoch, !publications.isEmpty else { return }
+        let (first, last) = (publications[0].offset, publications[publications.count - 1].offset)
+        guard last >= state.next else { return }
+        skip(to: first, in: room)
+        let next = state.next
+        state.next = last + 1
+        state.advancedAt = context.now
+        if !state.live.isEmpty {
             registry.noteBroadcast(in: room)
             for publication in publications where publication.offset >= next {
                 context.emit(.broadcast(room, publication))
             }
         }
-        guard !registry[room].behind.isEmpty else { return }
-        catchUp.offer(publications, from: first.offset, through: last.offset, in: room)
+        guard !state.behind.isEmpty else { return }
+        catchUp.offer(publications, from: first, through: last, in: room)
     }
 
     /// In a room that stops being stored, these messages must not overtake the backlog of a slow session. A consumer

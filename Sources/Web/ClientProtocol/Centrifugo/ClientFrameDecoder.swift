@@ -106,7 +106,7 @@ package struct ClientFrameDecoder {
         defer { count += 1 }
         if format == .protobuf {
             var reader = ProtobufReader(frame.dropFirst(position))
-            defer { position = frame.count - reader.rest.count }
+            defer { position = frame.count - reader.remaining }
             return try reader.message()
         }
         let (range, end) = frame.withUnsafeBytes { [position] raw -> (Range<Int>, Int) in
@@ -142,13 +142,13 @@ package struct ClientFrameDecoder {
     @inline(never)
     private mutating func nextProtobuf() throws(ClientFrameError) -> ClientCommand? {
         var reader = ProtobufReader(frame.dropFirst(position))
-        guard !reader.rest.isEmpty else {
+        guard reader.remaining > 0 else {
             guard count > 0 else { throw .empty }
             return nil
         }
         count += 1
         let message = try reader.message()
-        position = frame.count - reader.rest.count
+        position = frame.count - reader.remaining
         return decode(protobuf: message)
     }
 

@@ -146,8 +146,8 @@ struct ProtobufCommandReader {
         var reader = ProtobufReader(message)
         var unread = message.count
         while let field = try reader.next() {
-            if field.number == 1 || field.number == 3 { roomBytes += unread - reader.rest.count }
-            unread = reader.rest.count
+            if field.number == 1 || field.number == 3 { roomBytes += unread - reader.remaining }
+            unread = reader.remaining
             switch field.number {
             case 1: request.token = text(field)
             case 2: request.data = bytes(field)

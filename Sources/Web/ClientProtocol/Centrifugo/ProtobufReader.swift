@@ -8,14 +8,18 @@ struct ProtobufReader {
         fileprivate(set) var bytes: ArraySlice<UInt8>?
     }
 
-    private(set) var rest: ArraySlice<UInt8>
+    private let bytes: ArraySlice<UInt8>
+    /// The index of the next byte.
+    private(set) var position: Int
 
     /// The fields share the message's storage.
-    init(_ message: ArraySlice<UInt8>) { rest = message }
+    init(_ message: ArraySlice<UInt8>) { (bytes, position) = (message, message.startIndex) }
+
+    var remaining: Int { bytes.endIndex - position }
 
     /// Returns the next field, or nil at the end of the message.
     mutating func next() throws(ClientFrameError) -> Field? {
-        guard !rest.isEmpty else { return nil }
+        guard remaining > 0 else { return nil }
         let tag = try varint()
         guard tag >> 3 > 0 else { throw malformed }
         var field = Field(number: tag >> 3)
@@ -34,15 +38,17 @@ struct ProtobufReader {
     mutating func message() throws(ClientFrameError) -> ArraySlice<UInt8> { try take(varint()) }
 
     private mutating func take(_ count: UInt64) throws(ClientFrameError) -> ArraySlice<UInt8> {
-        guard count <= UInt64(rest.count) else { throw malformed }
-        defer { rest = rest.dropFirst(Int(count)) }
-        return rest.prefix(Int(count))
+        guard count <= UInt64(remaining) else { throw malformed }
+        defer { position += Int(count) }
+        return bytes[position..<(position + Int(count))]
     }
 
     private mutating func varint() throws(ClientFrameError) -> UInt64 {
         var value: UInt64 = 0
         var shift: UInt64 = 0
-        while let byte = rest.popFirst() {
+        while position < bytes.endIndex {
+            let byte = bytes[position]
+            position += 1
             guard shift < 63 || shift == 63 && byte <= 1 else { throw malformed }
             value |= UInt64(byte & 0x7F) << shift
             if byte < 0x80 { return value }
@@ -51,5 +57,5 @@ struct ProtobufReader {
         throw malformed
     }
 
-    private var malformed: ClientFrameError { .protobuf(at: rest.startIndex) }
+    private var malformed: ClientFrameError { .protobuf(at: position) }
 }

@@ -56,7 +56,7 @@ struct FilterNode {
         var reader = ProtobufReader(message)
         while let field = try reader.next() {
             guard field.number <= 6 else { continue }
-            guard let bytes = field.bytes else { throw ClientFrameError.protobuf(at: reader.rest.startIndex) }
+            guard let bytes = field.bytes else { throw ClientFrameError.protobuf(at: reader.position) }
             switch field.number {
             case 1: node.operation = bytes
             case 2: node.key = bytes
