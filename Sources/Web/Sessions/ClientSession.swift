@@ -107,8 +107,6 @@ class ClientSession: SessionDefaults {
         receive(message, isBinary: isBinary)
     }
 
-    final func take(_ message: [UInt8], isBinary: Bool) { take(message[...], isBinary: isBinary) }
-
     /// The size of the largest message that the transport may pass.
     final var messageLimit: Int { batchesCommands ? edge.context.limits.frameBytes : edge.context.limits.maxSize }
 
@@ -274,7 +272,7 @@ class ClientSession: SessionDefaults {
     final func send(reply frame: [UInt8]) { if !hasEnded, !frame.isEmpty { enqueue(OutboundFrame(reply: frame)) } }
 
     /// Queues a frame with one message.
-    final func send(expecting bytes: Int = 120, _ body: (inout [UInt8]) -> Void) {
+    final func send(expecting bytes: Int = 120, _ body: (inout ByteWriter) -> Void) {
         send(reply: form.frame(expecting: bytes, body))
         edge.dispatcher.noteReply(to: id.slot)
     }
@@ -288,7 +286,7 @@ class ClientSession: SessionDefaults {
     }
 
     /// The same for a frame with one message.
-    final func sendRequested(expecting bytes: Int = 120, _ body: (inout [UInt8]) -> Void) {
+    final func sendRequested(expecting bytes: Int = 120, _ body: (inout ByteWriter) -> Void) {
         send(requested: form.frame(expecting: bytes, body))
         edge.dispatcher.noteReply(to: id.slot)
     }

@@ -1,8 +1,12 @@
+import Primitives
+
 /// Appends RFC 6455 frames to an array. A server passes no mask, and a client a new key for every frame. Lengths are
 /// written in their shortest form.
 package enum FrameWriter {
     /// The largest header: two bytes, a 64-bit length and a key.
     package static let maxHeaderSize = 14
+    /// A `ByteWriter` collects a payload of this size without allocating.
+    private static let longestStaged = 380
 
     /// Appends the header of a frame. The caller then appends the payload of `length` bytes, masked with `mask` if
     /// there is one.
@@ -56,49 +60,31 @@ package enum FrameWriter {
         append(opcode, payload[...], isFinal: isFinal, mask: mask, to: &out)
     }
 
-    /// Appends a frame whose payload is written in place by `body`. The header is inserted afterwards. If `lengthHint`
-    /// is close to the payload's length in bytes, nothing has to be moved.
-    @inlinable package static func append<Failure: Error>(
-        _ opcode: Opcode,
-        lengthHint: Int = 0,
-        mask: MaskingKey? = nil,
-        to out: inout [UInt8],
-        body: (inout [UInt8]) throws(Failure) -> Void
-    ) throws(Failure) {
-        let start = out.count
-        let reserved = headerSize(length: lengthHint, isMasked: mask != nil)
-        for _ in 0..<reserved { out.append(0) }
-        do throws(Failure) {
-            try body(&out)
-        } catch {
-            out.removeSubrange(start...)
-            throw error
-        }
-        finish(opcode, start: start, reserved: reserved, mask: mask, in: &out)
+    /// Returns a server's frame with the payload that `body` writes, or nothing if that is empty. A short frame is
+    /// allocated once, with its exact size. So is a long one whose payload has at most `size` bytes.
+    @inline(__always)
+    package static func frame(_ opcode: Opcode, expecting size: Int = 0, _ body: (inout ByteWriter) -> Void) -> [UInt8]
+    {
+        var out = size > longestStaged ? ByteWriter(capacity: size + maxHeaderSize) : ByteWriter()
+        out.write(UInt32(0))
+        body(&out)
+        return finish(opcode, &out)
     }
 
-    @usableFromInline static func headerSize(length: Int, isMasked: Bool) -> Int {
-        (length <= 125 ? 2 : length <= 0xFFFF ? 4 : 10) + (isMasked ? 4 : 0)
-    }
-
-    @usableFromInline static func finish(
-        _ opcode: Opcode,
-        start: Int,
-        reserved: Int,
-        mask: MaskingKey?,
-        in out: inout [UInt8]
-    ) {
-        let length = out.count - start - reserved
-        precondition(length >= 0, "the body may only append")
-        let header = FrameHeader(opcode, length: length, isFinal: true, mask: mask)
-        if header.count != reserved {
-            out.replaceSubrange(start..<(start + reserved), with: repeatElement(0, count: header.count))
+    /// Puts the header where four bytes were left for it, which is the size for payloads of 126 to 65,535 bytes.
+    private static func finish(_ opcode: Opcode, _ out: inout ByteWriter) -> [UInt8] {
+        let length = out.count - 4
+        guard length > 0 else { return [] }
+        let header = FrameHeader(opcode, length: length, isFinal: true, mask: nil)
+        guard header.count <= 4 else {
+            withUnsafeBytes(of: header.octets) { out.bytes.replaceSubrange(..<4, with: $0[..<header.count]) }
+            return out.take()
         }
-        out.withUnsafeMutableBytes { bytes in
-            let frame = UnsafeMutableRawBufferPointer(rebasing: bytes[start...])
-            withUnsafeBytes(of: header.octets) { frame.copyMemory(from: .init(rebasing: $0[..<header.count])) }
-            mask?.apply(to: .init(rebasing: frame[header.count...]))
-        }
+        let unused = 4 - header.count
+        let octets = withUnsafeBytes(of: header.octets) { UInt32(littleEndian: $0.loadUnaligned(as: UInt32.self)) }
+        out.overwrite(octets &<< (8 * unused), at: 0)
+        return unused == 0
+            ? out.take() : out.withUnsafeBytes { [UInt8](UnsafeRawBufferPointer(rebasing: $0[unused...])) }
     }
 
     /// Returns a server's complete data frame with a compressed payload, or nil if compression gains too little.

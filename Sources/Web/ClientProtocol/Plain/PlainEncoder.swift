@@ -9,7 +9,7 @@ package enum PlainEncoder {
         user: ArraySlice<UInt8>,
         room: ArraySlice<UInt8>? = nil,
         extras: [PlainMessage.Extra] = [],
-        to out: inout [UInt8]
+        to out: inout some ByteSink
     ) {
         var object = open("message", &out)
         object.value("content", content, &out)
@@ -29,7 +29,7 @@ package enum PlainEncoder {
         _ payload: ArraySlice<UInt8>,
         _ form: PayloadForm,
         tags: ArraySlice<UInt8> = [],
-        to out: inout [UInt8]
+        to out: inout some ByteSink
     ) {
         switch form {
         case .json: JSONWriter.append(value: payload, to: &out)
@@ -41,20 +41,22 @@ package enum PlainEncoder {
             var object = open("message", &out)
             if let type = BinaryType(tags: tags) { object.text("content_type", type.name, &out) }
             object.name("b64content", &out)
-            out.append(UInt8(ascii: "\""))
-            Base64.standard.append(payload, to: &out)
-            out.append(UInt8(ascii: "\""))
+            out.write(UInt8(ascii: "\""))
+            out.write { Base64.standard.append(payload, to: &$0.bytes) }
+            out.write(UInt8(ascii: "\""))
             object.end(&out)
         }
     }
 
-    package static func appendJoined(room: ArraySlice<UInt8>, to out: inout [UInt8]) { simple("joined", room, &out) }
-    package static func appendLeft(room: ArraySlice<UInt8>, to out: inout [UInt8]) { simple("left", room, &out) }
+    package static func appendJoined(room: ArraySlice<UInt8>, to out: inout some ByteSink) {
+        simple("joined", room, &out)
+    }
+    package static func appendLeft(room: ArraySlice<UInt8>, to out: inout some ByteSink) { simple("left", room, &out) }
 
-    package static func appendDrain(to out: inout [UInt8]) { open("drain", &out).end(&out) }
+    package static func appendDrain(to out: inout some ByteSink) { open("drain", &out).end(&out) }
 
     /// Repeats the ping's `id`, if any, so that the client can measure the round trip.
-    package static func appendPong(id: ArraySlice<UInt8> = [], to out: inout [UInt8]) {
+    package static func appendPong(id: ArraySlice<UInt8> = [], to out: inout some ByteSink) {
         var object = open("pong", &out)
         if !id.isEmpty { object.value("id", id, &out) }
         object.end(&out)
@@ -65,19 +67,19 @@ package enum PlainEncoder {
         id: ArraySlice<UInt8>,
         epoch: UInt64? = nil,
         offset: UInt64 = 0,
-        to out: inout [UInt8]
+        to out: inout some ByteSink
     ) {
         var object = open("ack", &out)
         object.value("id", id, &out)
         if let epoch {
             object.number("offset", offset, &out)
-            object.epoch("epoch", epoch, &out)
+            out.write { object.epoch("epoch", epoch, &$0.bytes) }
         }
         object.end(&out)
     }
 
     /// `id` is as above. Omitted if empty.
-    package static func appendError(_ error: ClientError, id: ArraySlice<UInt8> = [], to out: inout [UInt8]) {
+    package static func appendError(_ error: ClientError, id: ArraySlice<UInt8> = [], to out: inout some ByteSink) {
         var object = open("error", &out)
         if !id.isEmpty { object.value("id", id, &out) }
         object.number("code", UInt64(error.code), &out)
@@ -87,16 +89,16 @@ package enum PlainEncoder {
         object.end(&out)
     }
 
-    private static func open(_ type: StaticString, _ out: inout [UInt8]) -> JSONObjectWriter {
+    private static func open(_ type: StaticString, _ out: inout some ByteSink) -> JSONObjectWriter {
         var object = JSONObjectWriter(&out)
         object.name("type", &out)
-        out.append(UInt8(ascii: "\""))
+        out.write(UInt8(ascii: "\""))
         JSONWriter.append(literal: type, to: &out)
-        out.append(UInt8(ascii: "\""))
+        out.write(UInt8(ascii: "\""))
         return object
     }
 
-    private static func simple(_ type: StaticString, _ room: ArraySlice<UInt8>, _ out: inout [UInt8]) {
+    private static func simple(_ type: StaticString, _ room: ArraySlice<UInt8>, _ out: inout some ByteSink) {
         var object = open(type, &out)
         object.text("room", room, &out)
         object.end(&out)

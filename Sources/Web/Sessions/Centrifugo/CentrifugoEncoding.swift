@@ -1,5 +1,6 @@
 import ClientProtocol
 import HTTP
+import Primitives
 
 /// The pushes of the Centrifugo client protocol.
 struct CentrifugoEncoding: PushEncoding {
@@ -9,12 +10,12 @@ struct CentrifugoEncoding: PushEncoding {
     var name: String { format == .json ? "json" : "protobuf" }
     var batchesMessages: Bool { true }
 
-    func append(_ publication: RoomPublication, to out: inout [UInt8]) {
+    func append(_ publication: RoomPublication, to out: inout ByteWriter) {
         let outgoing = tagged(publication.outgoing, withAttempt: publication.tagsAttempt)
         PushEncoder.appendPublication(channel: publication.room, outgoing, as: format, to: &out)
     }
 
-    func append(_ loss: MessageLoss, to out: inout [UInt8]) {
+    func append(_ loss: MessageLoss, to out: inout ByteWriter) {
         switch loss.extent {
         case .gap(let epoch, let first, let last):
             PushEncoder.appendGap(

@@ -1,6 +1,7 @@
 import Access
 import ClientProtocol
 import Hubs
+import Primitives
 
 /// Handles one group of a `CentrifugoSession`'s commands. Handlers without state are made for each command, and the
 /// others on first use, so that an idle connection pays for none of them.
@@ -15,5 +16,5 @@ extension CommandHandler {
     var encoding: CentrifugoEncoding { session.form.encoding as? CentrifugoEncoding ?? .init(format: format) }
 
     func reply(_ id: UInt32, _ error: ClientError) { session.reply(id, error) }
-    func send(_ body: (inout [UInt8]) -> Void) { session.send(body) }
+    func send(_ body: (inout ByteWriter) -> Void) { session.send(body) }
 }

@@ -176,7 +176,7 @@ final class RoomQueries: CommandHandler {
         }
     }
 
-    private func answer(_ query: Query, bytes: Int, _ body: (inout [UInt8]) -> Void) {
+    private func answer(_ query: Query, bytes: Int, _ body: (inout ByteWriter) -> Void) {
         guard !session.hasSpace(forReplyOf: bytes) else { return session.sendRequested(expecting: bytes + 32, body) }
         postponed.append((query, bytes))
         session.asked()

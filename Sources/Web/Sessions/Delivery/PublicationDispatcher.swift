@@ -233,8 +233,11 @@ final class PublicationDispatcher {
         )
         if let tracer, !encoded.isSkipped { encoded.traceNumber = tracer.number(publication, in: record) }
         if record.hasDeltas, !encoded.isSkipped {
-            let key = deltas.key(in: room, offset: encoded.isStored ? publication.offset : nil)
-            encoded.deltaFrames = DeltaFrames(encoded, key: encoded.isStored && publication.mayBeMarker ? .marker : key)
+            let key = deltas.key(in: room, offset: encoded.message.isStored ? publication.offset : nil)
+            encoded.deltaFrames = DeltaFrames(
+                encoded,
+                key: encoded.message.isStored && publication.mayBeMarker ? .marker : key
+            )
         }
         return encoded
     }
@@ -297,7 +300,7 @@ final class PublicationDispatcher {
         if record.countsDeliveries { count(in: room) { $0.delivered += 1 } }
         guard attempt == 0 else {
             var again = encode(publication, room, record)
-            (again.attempt, again.tagsAttempt) = (attempt, session.tagsAttempts)
+            (again.message.attempt, again.message.tagsAttempt) = (attempt, session.tagsAttempts)
             return session.enqueue(again.frame(as: session.form))
         }
         if lastDelivered?.isSame(publication, room: room, epoch: record.epoch) != true {

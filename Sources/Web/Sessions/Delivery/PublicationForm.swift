@@ -1,5 +1,6 @@
 import ClientProtocol
 import Primitives
+import Rooms
 import WebSocket
 
 /// A protocol's encoding in a transport's framing. Each publication is encoded once per form.
@@ -26,8 +27,15 @@ final class PublicationForm {
     }
 
     /// Returns the message that `body` appends as it goes over the wire, uncompressed.
-    func frame(expecting size: Int = 120, _ body: (inout [UInt8]) -> Void) -> [UInt8] {
+    func frame(expecting size: Int = 120, _ body: (inout ByteWriter) -> Void) -> [UInt8] {
         framing.frame(format, expecting: size, body)
+    }
+
+    @inline(never)
+    func frame(_ message: borrowing RoomPublication) -> [UInt8] {
+        frame(expecting: message.publication.body.count + message.room.count + 128) {
+            encoding.append(message, to: &$0)
+        }
     }
 
     func frame(_ loss: MessageLoss) -> [UInt8] { frame { encoding.append(loss, to: &$0) } }

@@ -1,5 +1,6 @@
 import ClientProtocol
 import Hubs
+import Primitives
 import Rooms
 
 /// How a protocol writes what all subscribers of a room get. Sessions with equal encodings and transports share the
@@ -12,8 +13,8 @@ protocol PushEncoding: Hashable {
     /// A WebSocket frame may hold several messages.
     var batchesMessages: Bool { get }
 
-    func append(_ publication: RoomPublication, to out: inout [UInt8])
-    func append(_ loss: MessageLoss, to out: inout [UInt8])
+    func append(_ publication: RoomPublication, to out: inout ByteWriter)
+    func append(_ loss: MessageLoss, to out: inout ByteWriter)
 }
 
 extension PushEncoding {
@@ -29,8 +30,8 @@ struct RoomPublication {
     let isEditable: Bool
     let id: MessageID
     /// Non-zero for a redelivery.
-    let attempt: UInt64
-    let tagsAttempt: Bool
+    var attempt: UInt64 = 0
+    var tagsAttempt = false
 
     var body: MessageBody { EncodedPublication.decode(publication) }
 

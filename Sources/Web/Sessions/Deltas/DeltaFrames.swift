@@ -13,12 +13,12 @@ final class DeltaFrames {
 
     init(_ encoded: EncodedPublication, key: DeltaKey) {
         self.key = key
-        room = encoded.record.name
-        isDeflated = encoded.record.isDeflated
-        id = encoded.id
-        publication = encoded.publication
+        room = encoded.message.room
+        isDeflated = encoded.isDeflated
+        id = encoded.message.id
+        publication = encoded.message.publication
         // The body may be a small part of a large buffer, which a queue or the cache would keep alive.
-        publication.body = encoded.publication.body.withUnsafeBytes { [UInt8]($0) }[...]
+        publication.body = encoded.message.publication.body.withUnsafeBytes { [UInt8]($0) }[...]
     }
 
     /// - Parameter followsPrevious: the client has the room's previous message.

@@ -200,7 +200,9 @@ final class StreamReader: HeldRequest, ListedClient {
 
     private func sendPart(_ page: StreamPage) {
         var count = 0
-        let part = framing?.frame(.json, expecting: page.body.count) { count = catchUp?.append(page, to: &$0) ?? 0 }
+        let part = framing?.frame(.json, expecting: page.body.count) {
+            count = catchUp?.append(page, to: &$0.bytes) ?? 0
+        }
         recordSending(count, of: page)
         request.send(part ?? [])
         proceed(isDone: catchUp?.isComplete == true || page.range.isUpToDate)
@@ -210,7 +212,7 @@ final class StreamReader: HeldRequest, ListedClient {
         let framing = framing ?? startEvents(of: page)
         recordSending(page.count, of: page)
         request.send(
-            framing.frame(.json, expecting: page.body.count + 256) { page.appendEvents(cursor: cursor, to: &$0) }
+            framing.frame(.json, expecting: page.body.count + 256) { page.appendEvents(cursor: cursor, to: &$0.bytes) }
         )
         proceed(isDone: page.range.isFinal || isWindingUp)
     }

@@ -42,7 +42,7 @@ enum EmulationEndpoint {
                     emulationKey: EmulationKey(for: link).text
                 )
                 link.start(session)
-                session.take(commands, isBinary: format == .protobuf)
+                session.take(commands[...], isBinary: format == .protobuf)
             }
         }
     }

@@ -1,4 +1,5 @@
 import ClientProtocol
+import Primitives
 
 /// The events of `/sse`. The data of each is one line of JSON, so no payload or name can end an event or forge one.
 /// Publications are unnamed events, which is what `onmessage` gets. `EventStamp` adds the ids.
@@ -6,11 +7,11 @@ struct EventEncoding: PushEncoding {
     var format: ClientFormat { .json }
     var name: String { "events" }
 
-    func append(_ publication: RoomPublication, to out: inout [UInt8]) {
+    func append(_ publication: RoomPublication, to out: inout ByteWriter) {
         EventEncoder.appendPublication(publication.outgoing, room: publication.room, to: &out)
     }
 
-    func append(_ loss: MessageLoss, to out: inout [UInt8]) {
+    func append(_ loss: MessageLoss, to out: inout ByteWriter) {
         switch loss.extent {
         case .gap(_, let first, let last):
             EventEncoder.appendGap(room: loss.room, first: first, last: last, reason: loss.reason, to: &out)

@@ -1,5 +1,6 @@
 import FanOut
 import Hubs
+import Primitives
 import Rooms
 
 /// Puts the client's positions in front of each event that changes them, so that a stream can break after any event.
@@ -39,7 +40,7 @@ final class EventStamp: OutputStamp {
     func stamp(_ frame: OutboundFrame) -> [UInt8] {
         guard positions.advance(past: frame) || !isAnnounced else { return frame.bytes }
         isAnnounced = true
-        var bytes = form.frame(expecting: idSize + frame.count, positions.appendID)
+        var bytes = form.frame(expecting: idSize + frame.count) { positions.appendID(to: &$0.bytes) }
         bytes += frame.bytes
         return bytes
     }

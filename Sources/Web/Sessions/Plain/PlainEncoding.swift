@@ -1,5 +1,6 @@
 import ClientProtocol
 import JSON
+import Primitives
 import Rooms
 
 /// The pushes of `/ws`: payloads without an envelope, and notices about lost messages.
@@ -10,7 +11,7 @@ struct PlainEncoding: PushEncoding {
     var format: ClientFormat { .json }
     var name: String { "plain" }
 
-    func append(_ publication: RoomPublication, to out: inout [UInt8]) {
+    func append(_ publication: RoomPublication, to out: inout ByteWriter) {
         var body = publication.body
         if let sender = body.sender, body.isJSON, !PusherApp.isOwn(user: sender.user, room: publication.room) {
             body.payload = PlainAttribution.correct(body.payload, user: sender.user, room: publication.room)
@@ -30,16 +31,16 @@ struct PlainEncoding: PushEncoding {
         envelope.end(&out)
     }
 
-    func append(_ loss: MessageLoss, to out: inout [UInt8]) {
+    func append(_ loss: MessageLoss, to out: inout ByteWriter) {
         switch loss.extent {
-        case .gap(_, let first, let last): out += #"{"type":"gap","from":\#(first),"to":\#(last)"#.utf8
-        case .dropped(let count): out += #"{"type":"dropped","count":\#(count)"#.utf8
+        case .gap(_, let first, let last): out.writeText(#"{"type":"gap","from":\#(first),"to":\#(last)"#)
+        case .dropped(let count): out.writeText(#"{"type":"dropped","count":\#(count)"#)
         }
         if !loss.room.isEmpty {
-            out += #","room":"#.utf8
+            out.writeText(#","room":"#)
             JSONWriter.append(text: loss.room, to: &out)
         }
-        if case .dropped = loss.extent { out += #","reason":"\#(loss.reason)""#.utf8 }
-        out.append(UInt8(ascii: "}"))
+        if case .dropped = loss.extent { out.writeText(#","reason":"\#(loss.reason)""#) }
+        out.write(UInt8(ascii: "}"))
     }
 }

@@ -1,6 +1,7 @@
 import ClientProtocol
 import DequeModule
 import Hubs
+import Primitives
 import Rooms
 
 /// The joins and leaves that have not yet fit into the queues of a shard's connections.
@@ -42,13 +43,13 @@ struct PresencePushes {
             var pushes: [UInt8] = []
             while pushes.count < frameBytes, let item = rest.popFirst() {
                 guard sharesFrame else {
-                    pushes += form.frame { append(item, &$0) }
+                    pushes += form.frame { append(item, &$0.bytes) }
                     continue
                 }
                 if form.format == .json, !pushes.isEmpty { pushes.append(UInt8(ascii: "\n")) }
                 append(item, &pushes)
             }
-            frames.append(sharesFrame ? form.frame(expecting: pushes.count) { $0 += pushes } : pushes)
+            frames.append(sharesFrame ? form.frame(expecting: pushes.count) { $0.writeRaw(pushes) } : pushes)
         }
         return frames
     }

@@ -1,5 +1,6 @@
 import ClientProtocol
 import JSON
+import Primitives
 import Rooms
 
 /// The events that all Pusher subscribers of a room get.
@@ -10,7 +11,7 @@ struct PusherEncoding: PushEncoding {
     var format: ClientFormat { .json }
     var name: String { "pusher" }
 
-    func append(_ publication: RoomPublication, to out: inout [UInt8]) {
+    func append(_ publication: RoomPublication, to out: inout ByteWriter) {
         let body = publication.body
         let sender = body.sender.map { (user: $0.user, client: $0.client) }
         var outgoing = publication.outgoing
@@ -19,13 +20,13 @@ struct PusherEncoding: PushEncoding {
         } else if showsOffsets {
             PusherMessage.addOffset(body.change?.message ?? outgoing.offset, to: &outgoing, in: publication.room)
         }
-        PusherMessage.append(outgoing, from: sender, room: publication.room, to: &out)
+        PusherMessage.append(outgoing, from: sender, room: publication.room, to: &out.bytes)
     }
 
-    func append(_ loss: MessageLoss, to out: inout [UInt8]) {
+    func append(_ loss: MessageLoss, to out: inout ByteWriter) {
         switch loss.extent {
-        case .gap(_, let first, let last): out += PusherMessage.missed(last + 1 - max(first, 1), room: loss.room)
-        case .dropped(let count): out += PusherMessage.missed(count, room: loss.room)
+        case .gap(_, let first, let last): out.writeRaw(PusherMessage.missed(last + 1 - max(first, 1), room: loss.room))
+        case .dropped(let count): out.writeRaw(PusherMessage.missed(count, room: loss.room))
         }
     }
 }

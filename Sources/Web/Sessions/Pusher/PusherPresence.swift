@@ -1,5 +1,6 @@
 import ClientProtocol
 import Hubs
+import Primitives
 import Rooms
 
 /// The presence channels that a shard's Pusher clients are in. Each follows the member list of its room's owner.
@@ -26,7 +27,8 @@ final class PusherPresence {
 
         /// Like any reply that a client has requested, the list may exceed its queue. All newcomers share the bytes.
         func sendList(to session: PusherSession) {
-            let bytes = list ?? session.form.frame { $0 += PusherMessage.subscribed(to: name, members: roster.users) }
+            let bytes =
+                list ?? session.form.frame { $0.writeRaw(PusherMessage.subscribed(to: name, members: roster.users)) }
             list = bytes
             session.send(requested: bytes)
         }

@@ -109,7 +109,7 @@ final class PusherSession: ClientSession, SessionProtocol {
         )
     }
 
-    private func send(message: [UInt8]) { send(expecting: message.count) { $0 += message } }
+    private func send(message: [UInt8]) { send(expecting: message.count) { $0.writeRaw(message) } }
 
     private func verify(_ auth: [UInt8], of parts: [[UInt8]]) throws(PusherError) {
         do throws(PusherError) {
@@ -426,7 +426,7 @@ final class PusherSession: ClientSession, SessionProtocol {
             subscriptions[room]?.stage = .listing
             return edge.pusherPresence.enter(self, subscription.channel, room, as: member)
         }
-        sendRequested { $0 += PusherMessage.subscribed(to: subscription.channel) }
+        sendRequested { $0.writeRaw(PusherMessage.subscribed(to: subscription.channel)) }
         wasConfirmed(in: room)
     }
 
@@ -441,7 +441,7 @@ final class PusherSession: ClientSession, SessionProtocol {
             // It is the channel's state, so the connection that it excluded gets it too.
             edge.dispatcher.deliver(cached, room: membership.room, to: self)
         } else if channel.isCached {
-            sendRequested { $0 += PusherMessage.cacheMiss(in: channel) }
+            sendRequested { $0.writeRaw(PusherMessage.cacheMiss(in: channel)) }
             webhook?.write(PusherWebhookEvent(.cacheMiss, in: channel))
         }
         if subscription.deadline < .distantFuture { resumeRooms() }

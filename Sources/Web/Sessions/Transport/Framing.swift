@@ -1,4 +1,5 @@
 import ClientProtocol
+import Primitives
 import WebSocket
 
 /// How a transport delimits the server's messages.
@@ -30,27 +31,35 @@ enum Framing: Hashable {
         }
     }
 
-    /// Returns the message that `body` appends as it goes over the wire. Empty if `body` appends nothing.
-    func frame(_ format: ClientFormat, expecting size: Int, _ body: (inout [UInt8]) -> Void) -> [UInt8] {
+    /// Returns the message that `body` writes as it goes over the wire. Empty if `body` writes nothing.
+    func frame(_ format: ClientFormat, expecting size: Int, _ body: (inout ByteWriter) -> Void) -> [UInt8] {
+        switch self {
+        case .webSocket: FrameWriter.frame(format == .json ? .text : .binary, expecting: size, body)
+        case .http(let layout, let isChunked): Framing.part(format, layout, isChunked: isChunked, expecting: size, body)
+        }
+    }
+
+    @inline(never)
+    private static func part(
+        _ format: ClientFormat,
+        _ layout: Layout,
+        isChunked: Bool,
+        expecting size: Int,
+        _ body: (inout ByteWriter) -> Void
+    ) -> [UInt8] {
         var out: [UInt8] = []
         out.reserveCapacity(size + 72)
-        switch self {
-        case .webSocket:
-            FrameWriter.append(format == .json ? .text : .binary, lengthHint: size, to: &out, body: body)
-            return out.count > Framing.emptyFrameSize ? out : []
-        case .http(let layout, let isChunked):
-            body(&out)
-            guard !out.isEmpty else { return [] }
-            switch layout {
-            case .lines where format == .json:
-                Framing.escapeNonASCII(in: &out)
-                out.append(UInt8(ascii: "\n"))
-            case .events: Framing.enclose(&out, "data: ", "\n\n")
-            case .lines, .verbatim: break
-            }
-            if isChunked { Framing.enclose(&out, String(out.count, radix: 16) + "\r\n", "\r\n") }
-            return out
+        out.write(body)
+        guard !out.isEmpty else { return [] }
+        switch layout {
+        case .lines where format == .json:
+            escapeNonASCII(in: &out)
+            out.append(UInt8(ascii: "\n"))
+        case .events: enclose(&out, "data: ", "\n\n")
+        case .lines, .verbatim: break
         }
+        if isChunked { enclose(&out, String(out.count, radix: 16) + "\r\n", "\r\n") }
+        return out
     }
 
     /// Returns the last bytes of a connection that the server closes.
@@ -62,8 +71,6 @@ enum Framing: Hashable {
         }
         return out
     }
-
-    private static let emptyFrameSize = 2
 
     private static func enclose(_ bytes: inout [UInt8], _ prefix: String, _ suffix: String) {
         bytes.insert(contentsOf: prefix.utf8, at: 0)

@@ -58,7 +58,7 @@ final class HTTPStreamTransport: SessionTransport {
     func resume(_ session: ClientSession) {
         while !session.hasEnded, !session.mustPauseReading, let (message, lease) = inbox.popFirst() {
             if lease == nil { inboxBytes -= message.count + HTTPStreamTransport.messageOverhead }
-            session.take(message, isBinary: session.format == .protobuf)
+            session.take(message[...], isBinary: session.format == .protobuf)
         }
         if inbox.isEmpty { inbox = [] }
     }

@@ -46,7 +46,7 @@ final class WebSocketUpgrade {
     func sendAway(_ disconnect: Disconnect, subprotocol: String? = nil, after message: [UInt8]? = nil) {
         let framing = Framing.webSocket(windowBits: nil)
         var out = response(subprotocol)
-        if let message { out += framing.frame(.json, expecting: message.count) { $0 += message } }
+        if let message { out += framing.frame(.json, expecting: message.count) { $0.writeRaw(message) } }
         out += framing.trailer(for: disconnect)
         request.edge.metrics.bytesOut &+= UInt64(out.count)
         request.connection.stream.write(out)

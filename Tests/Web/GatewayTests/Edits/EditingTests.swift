@@ -143,7 +143,7 @@ import Testing
             tagsAttempt: false
         )
         var out: [UInt8] = []
-        PusherEncoding().append(publication, to: &out)
+        out.write { PusherEncoding().append(publication, to: &$0) }
         EdgePeer.expect(String(decoding: out, as: UTF8.self), "'event':'vencejo.change'…edit…b64data…/w==")
     }
 
@@ -163,7 +163,7 @@ import Testing
             tagsAttempt: false
         )
         var out: [UInt8] = []
-        PlainEncoding().append(publication, to: &out)
+        out.write { PlainEncoding().append(publication, to: &$0) }
         let isUnchanged: Bool = String(decoding: out, as: UTF8.self) == payload
         #expect(isUnchanged == (room != "a"))
     }
