@@ -137,27 +137,27 @@ extension ByteReader {
         return HardState(term: term, vote: vote, commit: try readVarint())
     }
 
-    @inline(__always)
-    mutating func readEntryBody(index: LogIndex) throws(DecodeError) -> Entry {
-        let term = try readVarint()
-        let tag = try readByte()
-        guard let kind = EntryKind(rawValue: tag) else { throw .unknown(field: "entry kind", value: UInt64(tag)) }
-        return Entry(
-            term: term,
-            index: index,
-            kind: kind,
-            data: try readBytes(limit: LogLimits.entryData, "entry data")
-        )
-    }
-
     /// Reads `count` entries, beginning with index `first`. An entry has at least three bytes, which limits the memory
     /// that a wrong count can use.
-    mutating func readEntryBodies(count: Int, first: LogIndex) throws(DecodeError) -> [Entry] {
+    ///
+    /// - Parameter isWanted: gets the index of each entry and the size of its data. Only wanted entries are copied.
+    mutating func readEntryBodies(
+        count: Int,
+        first: LogIndex,
+        where isWanted: (LogIndex, Int) -> Bool = { _, _ in true }
+    ) throws(DecodeError) -> [Entry] {
         guard count <= remaining / 3 else { throw .truncated }
         guard first <= LogIndex.max - LogIndex(count) else { throw .malformed("first index") }
         var entries: [Entry] = []
-        entries.reserveCapacity(count)
-        for offset in 0..<count { entries.append(try readEntryBody(index: first + LogIndex(offset))) }
+        for index in first..<(first + LogIndex(count)) {
+            let term = try readVarint()
+            let tag = try readByte()
+            guard let kind = EntryKind(rawValue: tag) else { throw .unknown(field: "entry kind", value: UInt64(tag)) }
+            let data = try readRaw(count: try readCount(limit: LogLimits.entryData, "entry data"))
+            guard isWanted(index, data.count) else { continue }
+            if index == first { entries.reserveCapacity(count) }
+            entries.append(Entry(term: term, index: index, kind: kind, data: [UInt8](data)))
+        }
         return entries
     }
 

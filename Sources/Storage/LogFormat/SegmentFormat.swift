@@ -224,25 +224,26 @@ package struct SegmentBlock: Equatable, Sendable {
 
     /// Decodes the entries of the block with its header at `offset`. Verifies the checksum before decompressing
     /// anything.
+    ///
+    /// - Parameter isWanted: gets the index of each entry and the size of its data.
     package func entries(
         _ bytes: UnsafeRawBufferPointer,
         at offset: Int,
-        of segment: SegmentHeader
+        of segment: SegmentHeader,
+        where isWanted: (LogIndex, Int) -> Bool = { _, _ in true }
     ) throws(DecodeError) -> [Entry] {
         guard bytes.count - offset >= totalLength else { throw .truncated }
         let stored = bytes.part(offset + SegmentBlock.headSize, storedLength)
         guard CRC32C.checksum(stored, seed: segment.identityChecksum) == bodyChecksum else {
             throw .malformed("block body")
         }
-        guard isPacked else { return try entries(in: stored) }
-        let plain = try LZ4.unpack(stored, plainLength: plainLength, limit: LogLimits.segmentBlock)
-        return try plain.withBytes { (raw) throws(DecodeError) in try entries(in: raw) }
-    }
-
-    private func entries(in raw: UnsafeRawBufferPointer) throws(DecodeError) -> [Entry] {
-        var reader = ByteReader(raw)
-        let entries = try reader.readEntryBodies(count: count, first: first)
-        try reader.expectEnd()
-        return entries
+        func read(_ plain: UnsafeRawBufferPointer) throws(DecodeError) -> [Entry] {
+            var reader = ByteReader(plain)
+            let entries = try reader.readEntryBodies(count: count, first: first, where: isWanted)
+            try reader.expectEnd()
+            return entries
+        }
+        guard isPacked else { return try read(stored) }
+        return try LZ4.unpack(stored, plainLength: plainLength, limit: LogLimits.segmentBlock).withBytes(read)
     }
 }

@@ -17,7 +17,7 @@ extension LogStore {
         var next = from
         while next <= upTo, entries.isEmpty || left > 0 {
             let location = try locked { (state) throws(StorageError) in
-                state.locate(group, next, upTo: upTo, maxBytes: entries.isEmpty ? max(1, left) : left)
+                state.locate(group, next...upTo, maxBytes: entries.isEmpty ? max(1, left) : left)
             }
             switch location {
             case .nowhere: return entries
@@ -39,25 +39,20 @@ extension LogStore {
         var entries: [Entry] = []
         var wanted = indexes[...]
         var left = max(1, maxBytes)
-        while left > 0, let next = wanted.first {
-            let location = try locked { (state) throws(StorageError) in
-                state.locate(group, next, upTo: next, maxBytes: 1)
-            }
+        while left > 0, !wanted.isEmpty {
+            let location = try locked { (state) throws(StorageError) in state.locate(group, wanted, maxBytes: left) }
             switch location {
             case .nowhere: return entries
-            case .memory(let found):
-                entries.append(contentsOf: found)
-                left -= found[0].data.count
-                wanted.removeFirst()
+            case .memory(let found): return entries.isEmpty ? found : entries + found
             case .segment(let segment, let slot):
                 do throws(FileReadError) {
                     let reader = try reader(of: segment, group: group)
                     while left > 0, let next = wanted.first, next <= segment.end {
-                        for entry in try reader.block(segment.blockPosition(of: next), of: segment) {
-                            left -= entry.data.count
-                            guard entry.index == wanted.first, entry.index <= segment.end else { continue }
-                            entries.append(entry)
+                        entries += try reader.block(segment.blockPosition(of: next), of: segment) { index, bytes in
+                            left -= bytes
+                            guard index == wanted.first, index <= segment.end else { return false }
                             wanted.removeFirst()
+                            return true
                         }
                     }
                 } catch {
@@ -86,12 +81,12 @@ extension LogStore {
             let reader = try reader(of: segment, group: group)
             let end = min(upTo, segment.end)
             var position = segment.blockPosition(of: next)
-            while next <= end, entries.isEmpty || left > 0 {
-                for entry in try reader.block(position, of: segment) where entry.index == next && next <= end {
-                    guard entries.isEmpty || left > 0 else { return }
-                    left -= entry.data.count
-                    entries.append(entry)
-                    next += 1
+            var isEmpty = entries.isEmpty
+            while next <= end, isEmpty || left > 0 {
+                entries += try reader.block(position, of: segment) { index, bytes in
+                    guard index == next, next <= end, isEmpty || left > 0 else { return false }
+                    (left, next, isEmpty) = (left - bytes, next + 1, false)
+                    return true
                 }
                 position += 1
             }
@@ -109,20 +104,20 @@ enum EntryLocation: Sendable {
 }
 
 extension LogState {
-    func locate(_ group: GroupID, _ index: LogIndex, upTo: LogIndex, maxBytes: Int) -> EntryLocation {
-        guard let slot = slots[group] else { return .nowhere }
+    /// Finds the first of some ascending indexes. If it is in memory, the others follow until `maxBytes` are reached.
+    func locate(_ group: GroupID, _ indexes: some Collection<LogIndex>, maxBytes: Int) -> EntryLocation {
+        guard let slot = slots[group], let index = indexes.first else { return .nowhere }
         let log = groups[slot]
         guard index >= log.first, index > 0, index <= log.last else { return .nowhere }
         if index > log.flushedUpTo {
-            let from = Int(index - log.flushedUpTo - 1)
-            let end = Int(min(upTo, log.last) - log.flushedUpTo)
-            var left = maxBytes
-            var to = from
-            while to < end, to == from || left > 0 {
-                left -= log.memory[to].data.count
-                to += 1
+            var (found, left): ([Entry], Int) = ([], maxBytes)
+            for index in indexes {
+                guard index <= log.last, found.isEmpty || left > 0 else { break }
+                let entry = log.memory[Int(index - log.flushedUpTo - 1)]
+                left -= entry.data.count
+                found.append(entry)
             }
-            return .memory(Array(log.memory[from..<to]))
+            return .memory(found)
         }
         var low = 0
         var high = log.segments.count

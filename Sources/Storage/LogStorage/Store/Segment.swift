@@ -98,22 +98,25 @@ struct SegmentReader<D: Disk>: ~Copyable {
     }
 
     /// Reads the entries of one block.
-    func block(_ position: Int, of segment: Segment) throws(FileReadError) -> [Entry] {
-        let offset = segment.footer.blocks[position].offset
+    ///
+    /// - Parameter isWanted: gets the index of each entry and the size of its data.
+    func block(
+        _ position: Int,
+        of segment: Segment,
+        where isWanted: (LogIndex, Int) -> Bool = { _, _ in true }
+    ) throws(FileReadError) -> [Entry] {
+        let blocks = segment.footer.blocks
+        let offset = blocks[position].offset
         let length = segment.blockEnd(position) - offset
-        let entries = try decode(at: offset, count: length) { (raw) throws(DecodeError) in
+        let next = position + 1 < blocks.count ? blocks[position + 1].first : segment.header.last + 1
+        return try decode(at: offset, count: length) { (raw) throws(DecodeError) in
             let block = try SegmentBlock.decode(raw, at: 0, of: segment.header)
-            guard block.totalLength == length, block.first == segment.footer.blocks[position].first else {
-                throw DecodeError.malformed("block length")
-            }
-            return try block.entries(raw, at: 0, of: segment.header)
+            // The block must be complete, or a reader would mistake the next block's first entry for one after a hole.
+            guard block.totalLength == length, block.first == blocks[position].first,
+                block.first + LogIndex(block.count) == next
+            else { throw DecodeError.malformed("block length") }
+            return try block.entries(raw, at: 0, of: segment.header, where: isWanted)
         }
-        // The block must be complete, or a reader would mistake the next block's first entry for one after a hole.
-        let next =
-            position + 1 < segment.footer.blocks.count
-            ? segment.footer.blocks[position + 1].first : segment.header.last + 1
-        guard let last = entries.last, last.index + 1 == next else { throw .damaged(offset: offset) }
-        return entries
     }
 
     private func rebuild(name: String, header: SegmentHeader, size: Int) throws(FileReadError) -> Segment {
