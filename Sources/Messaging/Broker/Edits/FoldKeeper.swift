@@ -137,12 +137,12 @@ final class FoldKeeper {
         var current: FoldReplay?
         switch exchange(&replaying, with: .idle) {
         case .reading: return replaying = .reading
-        case .paused(let replay): if replay.isCurrent(in: &owner.state) { current = replay }
+        case .paused(let replay): if owner.withState({ replay.isCurrent(in: &$0) }) { current = replay }
         case .idle: break
         }
-        if current == nil, let room = urgent.take() { current = FoldReplay(room, in: &owner.state) }
+        if current == nil, let room = urgent.take() { current = owner.withState { FoldReplay(room, in: &$0) } }
         if current == nil, let room = owner.withState({ $0.incompletelyFoldedRoom }) {
-            current = FoldReplay(room, in: &owner.state)
+            current = owner.withState { FoldReplay(room, in: &$0) }
         }
         guard var replay = current.take() else { return }
         replaying = .reading
@@ -151,10 +151,10 @@ final class FoldKeeper {
         read(room, from: from) { [self] page in
             replaying = .idle
             // An erasure may have been applied during the read.
-            guard let page, replay.isCurrent(in: &owner.state) else {
+            guard let page, owner.withState({ replay.isCurrent(in: &$0) }) else {
                 return nextReplay = context.now + FoldKeeper.retryDelay
             }
-            for record in replay.consume(page, in: &owner.state) { write(record, as: .replay) }
+            for record in owner.withState({ replay.consume(page, in: &$0) }) { write(record, as: .replay) }
             replaying = .paused(replay)
             if !writes.isReplaying { self.replay() }
         }
@@ -183,7 +183,8 @@ final class FoldKeeper {
                 proceed(scan)
             }
         }
-        switch owner.state.read(room, from: from, limit: FoldKeeper.pageMessages, maxBytes: FoldKeeper.pageBytes) {
+        let (limit, maxBytes) = (FoldKeeper.pageMessages, FoldKeeper.pageBytes)
+        switch owner.withState({ $0.read(room, from: from, limit: limit, maxBytes: maxBytes) }) {
         case .publications(let page): finish(page)
         case .log(let scan): proceed(scan)
         }

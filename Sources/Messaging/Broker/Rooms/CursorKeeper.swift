@@ -94,15 +94,16 @@ final class CursorKeeper {
 
     /// Adds the consumer's position and its failed attempts, including recent ones that may not be applied yet.
     func addCursor(of consumer: [UInt8], to reply: inout FetchReply) {
-        guard let cursor = owner.state.cursor(consumer, in: reply.room) else { return }
+        let room = reply.room
+        guard let cursor = owner.withState({ $0.cursor(consumer, in: room) }) else { return }
         reply.cursor = cursor
-        reply.isCursorOfFormerEpoch = owner.state.isCursorOfFormerEpoch(consumer, in: reply.room)
-        reply.failures = owner.state.cursorDetails(consumer, in: reply.room).failures
+        reply.isCursorOfFormerEpoch = owner.withState { $0.isCursorOfFormerEpoch(consumer, in: room) }
+        reply.failures = owner.withState { $0.cursorDetails(consumer, in: room).failures }
         if let recent = failures.update(of: consumer, in: reply.room), recent.position.epoch == reply.head.epoch {
             reply.cursor = max(cursor, recent.position.offset)
             reply.failures = max(reply.failures, recent.details.failures)
         }
         // A cursor from an older format belongs to no user yet. Assign it to the first user who subscribes with it.
-        if let claim = owner.state.claim(of: consumer, in: reply.room) { owner.gather { $0.cursors([claim]) } }
+        if let claim = owner.withState({ $0.claim(of: consumer, in: room) }) { owner.gather { $0.cursors([claim]) } }
     }
 }

@@ -254,7 +254,7 @@ final class HistoryReader {
                 return owner.replica.fail(at: entry.index, "log read: \(error)")
             }
             // A scan without the index shows whether the fault is in the log.
-            owner.state.discardIndex()
+            owner.withState { $0.discardIndex() }
             return restart(read)
         }
         if read.scan.isComplete { finish(read) }
@@ -270,7 +270,7 @@ final class HistoryReader {
     private func finish(_ read: Read) {
         guard owner.withState({ read.scan.hideLaterErasures(of: $0) }) else { return restart(read) }
         read.isOver = true
-        if context.memory == .normal { owner.state.cache(read.scan) }
+        if context.memory == .normal { owner.withState { $0.cache(read.scan) } }
         answer(read.part, with: read.scan.publications, reached: read.scan.reached)
     }
 

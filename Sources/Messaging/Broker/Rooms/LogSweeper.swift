@@ -24,15 +24,10 @@ final class LogSweeper {
         guard sweep.end == nil, !rewriteForErasures() else { return }
         let cleanup = context.settings.cleanup
         let sweepBytes = context.settings.sweepBytes
-        if sweep.begin(
-            &owner.state,
-            at: context.now,
-            cleanup: cleanup,
-            sweepBytes: sweepBytes,
-            isDiskFull: context.disk == .full
-        ) {
-            continueSweep(movedBelow: 0)
+        let hasBegun = owner.withState {
+            sweep.begin(&$0, at: context.now, cleanup: cleanup, sweepBytes: sweepBytes, isDiskFull: context.disk == .full)
         }
+        if hasBegun { continueSweep(movedBelow: 0) }
     }
 
     /// The owner no longer accepts writes.
@@ -49,18 +44,16 @@ final class LogSweeper {
         // A write of folded messages that is still in flight may contain text that was erased after the write began,
         // and would put that text back into the log. So the rewrite covers only the erasures that precede all such
         // writes. `settled` is the number of those erasures.
-        switch rewrites.next(
-            &owner.state,
-            at: context.now,
-            delay: delay,
-            cleanup: cleanup,
-            isDiskFull: context.disk == .full,
-            settled: owner.folds.writes.lowestErasureCount
-        ) {
+        let settled = owner.folds.writes.lowestErasureCount
+        let isDiskFull = context.disk == .full
+        let step = owner.withState {
+            rewrites.next(&$0, at: context.now, delay: delay, cleanup: cleanup, isDiskFull: isDiskFull, settled: settled)
+        }
+        switch step {
         case .idle: return false
         case .wait: break
         case .sweep:
-            sweep.force(&owner.state, at: context.now)
+            owner.withState { sweep.force(&$0, at: context.now) }
             continueSweep(movedBelow: 0)
         case .report(let erasure):
             owner.gather { batch in
@@ -79,9 +72,9 @@ final class LogSweeper {
     /// If an entry below `upTo` is still needed (`logFloor` is lower), the sweep ends as incomplete.
     func continueSweep(movedBelow upTo: LogIndex) {
         guard owner.isServing, let end = sweep.end else { return }
-        guard owner.state.logFloor >= upTo, owner.state.logFloor <= end,
-            let next = LogSweep(owner.state, at: max(owner.state.now, context.wall))
-        else { return sweep.finish(isWhole: owner.state.logFloor >= upTo) }
+        let floor = owner.withState { $0.logFloor }
+        guard floor >= upTo, floor <= end, let next = owner.withState({ LogSweep($0, at: max($0.now, context.wall)) })
+        else { return sweep.finish(isWhole: floor >= upTo) }
         read(next, upTo: end)
     }
 
@@ -121,7 +114,7 @@ final class LogSweeper {
         }
         do throws(DecodeError) {
             while !isFull, part.visits - begun.visits < LogSweeper.messagesPerCall, let entry = entries.popFirst() {
-                try part.consume(entry, owner.state)
+                try owner.withState { state throws(DecodeError) in try part.consume(entry, state) }
                 bytes += entry.data.count
             }
         } catch {
@@ -133,7 +126,7 @@ final class LogSweeper {
         if isFull || part.index > end {
             // Relocations are new spill records, for the spilled messages in these entries that are still needed.
             for record in part.takeRelocations() { owner.folds.write(record, as: nil) }
-            owner.gather(capacity: part.bytes) { part.write(into: &$0, owner.state) }
+            owner.gather(capacity: part.bytes) { batch in owner.withState { part.write(into: &batch, $0) } }
             units += part.roomCount
         } else if entries.isEmpty {
             read(part, upTo: end)

@@ -53,7 +53,8 @@ final class RoomCleaner {
     /// Proposes to remove what has expired. `limit` and the result, the work done, are in units of the `WorkBudget`.
     private func expire(limit: Int) -> Int {
         // A room's *slot* is its index in `PartitionState.rooms`. The command names the rooms by their slots.
-        let (slots, units) = owner.state.expiredRoomSlots(at: owner.timeOfEntry(), limit: limit)
+        let time = owner.timeOfEntry()
+        let (slots, units) = owner.withState { $0.expiredRoomSlots(at: time, limit: limit) }
         hasMoreExpired = units >= limit
         owner.gather { $0.expire(slots: slots) }
         owner.noteHousekeeping()
@@ -97,14 +98,10 @@ final class RoomCleaner {
     /// Proposes to delete the rooms that are due, and returns the work done, in units of the `WorkBudget`.
     private func deleteRooms(isPressing: Bool) -> Int {
         guard mayDeleteRooms(isPressing: isPressing) else { return 0 }
-        let (commands, visited) = deletions.next(
-            &owner.state,
-            owner.audience,
-            isPressing: isPressing,
-            time: owner.timeOfEntry(),
-            at: now,
-            vacancy: context.settings.vacancy
-        )
+        let (time, vacancy) = (owner.timeOfEntry(), context.settings.vacancy)
+        let (commands, visited) = owner.withState {
+            deletions.next(&$0, owner.audience, isPressing: isPressing, time: time, at: now, vacancy: vacancy)
+        }
         // `ending` lists the rooms to delete. A deletion changes the epoch that new rooms get. `told` lists the
         // exceptions: rooms that do not exist yet, but must keep the epoch that their subscribers were given.
         for command in commands { owner.gather { $0.end(command.ending, told: command.told) } }
@@ -140,7 +137,7 @@ final class RoomCleaner {
     func closeEra() {
         // Snapshots of earlier formats have no eras. The owner is about to adopt a later one.
         guard owner.withState({ $0.format >= PartitionFormat.deletion }),
-            let commands = deletions.closeEra(owner.state, owner.audience)
+            let commands = owner.withState({ deletions.closeEra($0, owner.audience) })
         else { return }
         for command in commands { owner.gather { $0.end([], told: command.told) } }
         owner.gather { $0.newEra() }

@@ -24,7 +24,7 @@ final class RoomIndexer {
     func proceed() {
         guard !isBusy, !owner.withState({ $0.hasIndex }), owner.now >= notBefore else { return }
         let replica = owner.replica
-        guard !replica.isFaulty, !replica.isRemoved, !turns.mustWait, let wanted = owner.state.entriesToIndex()
+        guard !replica.isFaulty, !replica.isRemoved, !turns.mustWait, let wanted = owner.withState({ $0.entriesToIndex() })
         else { return }
         isBusy = true
         owner.context.read(replica, from: wanted.lowerBound, upTo: wanted.upperBound, maxBytes: 512 << 10) {
@@ -42,7 +42,8 @@ final class RoomIndexer {
             var (rest, units) = (entries, 0)
             do throws(DecodeError) {
                 while units < RoomIndexer.step, let entry = rest.popFirst() {
-                    units += 1 + (try owner.state.addToIndex(entry) + WorkBudget.units(bytes: entry.data.count)) / 4
+                    let visits = try owner.withState { state throws(DecodeError) in try state.addToIndex(entry) }
+                    units += 1 + (visits + WorkBudget.units(bytes: entry.data.count)) / 4
                 }
             } catch {
                 postpone()

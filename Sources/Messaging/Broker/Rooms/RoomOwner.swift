@@ -74,7 +74,10 @@ final class RoomOwner: Owner {
 
     /// Gives access to the rooms in place. A method or computed property of `state` would copy all fields first.
     @inline(__always)
-    func withState<R>(_ body: (inout PartitionState) -> R) -> R { body(&state) }
+    func withState<R, E>(_ body: (inout PartitionState) throws(E) -> R) throws(E) -> R { try body(&state) }
+
+    /// Shares its storage with the rooms. For as long as it lives, each change of theirs first copies what it touches.
+    func copyOfState() -> PartitionState { state }
 
     override var newestTime: Timestamp { state.now }
 

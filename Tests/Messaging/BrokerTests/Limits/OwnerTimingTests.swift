@@ -50,7 +50,7 @@ import Testing
     @Test func `a rewrite waits for its delay and for disk space, and one that left the log as it was is repeated`() {
         MiniClient(cluster, on: 1).perform(.erase(RoomName("room"), .messages([1]), epoch: 0))
         cluster.settle()
-        var state = owner.state
+        var state = owner.copyOfState()
         var plan = RewriteSchedule()
         let steps: [(UInt64, Bool, String)] = [
             (0, false, "idle"), (1999, false, "idle"), (1, true, "idle"), (0, false, "sweep"), (0, false, "idle"),
