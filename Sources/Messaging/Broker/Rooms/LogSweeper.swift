@@ -25,7 +25,13 @@ final class LogSweeper {
         let cleanup = context.settings.cleanup
         let sweepBytes = context.settings.sweepBytes
         let hasBegun = owner.withState {
-            sweep.begin(&$0, at: context.now, cleanup: cleanup, sweepBytes: sweepBytes, isDiskFull: context.disk == .full)
+            sweep.begin(
+                &$0,
+                at: context.now,
+                cleanup: cleanup,
+                sweepBytes: sweepBytes,
+                isDiskFull: context.disk == .full
+            )
         }
         if hasBegun { continueSweep(movedBelow: 0) }
     }
@@ -47,7 +53,14 @@ final class LogSweeper {
         let settled = owner.folds.writes.lowestErasureCount
         let isDiskFull = context.disk == .full
         let step = owner.withState {
-            rewrites.next(&$0, at: context.now, delay: delay, cleanup: cleanup, isDiskFull: isDiskFull, settled: settled)
+            rewrites.next(
+                &$0,
+                at: context.now,
+                delay: delay,
+                cleanup: cleanup,
+                isDiskFull: isDiskFull,
+                settled: settled
+            )
         }
         switch step {
         case .idle: return false

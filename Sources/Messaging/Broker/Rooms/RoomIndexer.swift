@@ -24,7 +24,8 @@ final class RoomIndexer {
     func proceed() {
         guard !isBusy, !owner.withState({ $0.hasIndex }), owner.now >= notBefore else { return }
         let replica = owner.replica
-        guard !replica.isFaulty, !replica.isRemoved, !turns.mustWait, let wanted = owner.withState({ $0.entriesToIndex() })
+        guard !replica.isFaulty, !replica.isRemoved, !turns.mustWait,
+            let wanted = owner.withState({ $0.entriesToIndex() })
         else { return }
         isBusy = true
         owner.context.read(replica, from: wanted.lowerBound, upTo: wanted.upperBound, maxBytes: 512 << 10) {
