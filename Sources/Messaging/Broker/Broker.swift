@@ -303,6 +303,19 @@ package final class Broker {
         if peerMonitor.admitMessage(from: node) { router.receive(message, from: node) }
     }
 
+    /// Does the same for the Raft messages of this shard's groups that come next in `frames`, and leaves the rest.
+    package func onRaftMessages(from node: NodeID, _ frames: inout FrameRun) throws(DecodeError) {
+        let (map, shard) = (settings.hub.map, settings.shard)
+        var isAdmitted: Bool?
+        while let (group, message) = try frames.nextRaftMessage(if: { ($0.partition.map(map.shard) ?? 0) == shard }) {
+            if isAdmitted == nil {
+                pacer.noteInput()
+                isAdmitted = peerMonitor.admitMessage(from: node)
+            }
+            if isAdmitted == true { router.receive(message, to: group, from: node) }
+        }
+    }
+
     /// Takes a message from another shard of this node.
     package func onShardMessage(_ message: ShardMessage) {
         pacer.note(message)

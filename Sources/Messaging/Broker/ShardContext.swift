@@ -134,19 +134,7 @@ final class ShardContext {
     // MARK: Messages
 
     func send(_ message: PeerMessage, to node: NodeID) {
-        guard node != settings.node else { return router.receive(message, from: node) }
-        guard let link = links[node] else { return output.peers.append(Envelope(node, message)) }
-        let bytes = message.payloadBytes
-        let verdict = settings.link.judge(message, bytes: bytes, behind: link.value) { hub.shedder.priority(of: $0) }
-        switch verdict {
-        case .send:
-            let counted = bytes < settings.link.smallPayload ? 0 : bytes
-            if counted > 0 { link.add(counted) }
-            return output.peers.append(Envelope(node, message, countedBytes: counted))
-        case .replace(let notice): output.peers.append(Envelope(node, notice))
-        case .drop: break
-        }
-        counters.messagesShed += 1
+        if node == settings.node { router.receive(message, from: node) } else { transmit(message, to: node) }
     }
 
     func post(_ message: consuming ShardMessage, to shard: Int) {
@@ -181,10 +169,6 @@ final class ShardContext {
     /// Sends a message to the RESP server. This shard's own hub is called directly.
     func answer(_ message: HubMessage, to hub: Int) {
         if hub == settings.shard { absence.deliver(message) } else { notify(message, to: hub) }
-    }
-
-    func broadcast(_ message: PeerMessage) {
-        for peer in peers where peer.isUp { output.peers.append(Envelope(peer.id, message)) }
     }
 
     // MARK: The node's own use of keys

@@ -2,10 +2,11 @@ import Primitives
 import Raft
 import Rooms
 
-/// Decodes the content of one frame. `backing` contains the same bytes as `reader`, for fields that become slices.
+/// Decodes the content of one frame.
 struct PeerDecoder {
     var reader: ByteReader
-    let backing: ArraySlice<UInt8>
+    /// The same bytes as those of `reader`, if the message has fields that become slices (`PeerTag.keepsSlices`).
+    var backing: ArraySlice<UInt8>?
 
     mutating func message() throws(DecodeError) -> PeerMessage {
         let byte = try reader.readByte()
@@ -366,6 +367,7 @@ struct PeerDecoder {
     mutating func entries() throws(DecodeError) -> [Entry] {
         let count = try elements(atLeast: 4, "entries")
         var list: [Entry] = []
+        guard count > 0 else { return list }
         list.reserveCapacity(count)
         for _ in 0..<count { list.append(try reader.readEntry(dataLimit: .max)) }
         return list
@@ -383,8 +385,10 @@ struct PeerDecoder {
 
     mutating func slice(limit: Int, _ field: StaticStringName) throws(DecodeError) -> ArraySlice<UInt8> {
         let count = try reader.readCount(limit: limit, field)
-        let start = backing.startIndex + reader.position
-        _ = try reader.readRaw(count: count)
+        let position = reader.position
+        let bytes = try reader.readRaw(count: count)
+        guard let backing else { return ArraySlice(bytes) }
+        let start = backing.startIndex + position
         return backing[start..<(start + count)]
     }
 
@@ -399,7 +403,7 @@ struct PeerDecoder {
         return PartitionID(rawValue: number)
     }
 
-    private mutating func group() throws(DecodeError) -> GroupID { GroupID(rawValue: try uint32("group")) }
+    mutating func group() throws(DecodeError) -> GroupID { GroupID(rawValue: try uint32("group")) }
 
     mutating func optionalNode() throws(DecodeError) -> NodeID? {
         try flag("node presence") ? NodeID(try reader.read(UInt64.self)) : nil

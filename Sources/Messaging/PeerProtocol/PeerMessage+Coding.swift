@@ -6,11 +6,7 @@ extension PeerMessage {
     /// Appends the message as a complete frame (see `PeerFrame`). The receiver refuses frames above its limit, so the
     /// caller must check the size before it sends the frame.
     package func encode(into writer: inout ByteWriter) {
-        let start = writer.count
-        writer.write(UInt32(0))
-        writer.write(tag.rawValue)
-        encodeFields(into: &writer)
-        writer.overwrite(UInt32(clamping: writer.count - start - PeerFrame.prefixBytes), at: start)
+        writer.writeFrame(tag) { encodeFields(into: &$0) }
     }
 
     /// Decodes the content of a frame (tag and fields, without the length) from borrowed memory. Messages with bodies
@@ -20,7 +16,7 @@ extension PeerMessage {
         if let tag = PeerTag(rawValue: first), tag.keepsSlices {
             try self.init(decoding: [UInt8](content)[...])
         } else {
-            var decoder = PeerDecoder(reader: ByteReader(content), backing: [])
+            var decoder = PeerDecoder(reader: ByteReader(content))
             self = try decoder.message()
         }
     }
@@ -366,6 +362,15 @@ extension SnapshotChunk {
 }
 
 extension ByteWriter {
+    @inline(__always)
+    mutating func writeFrame(_ tag: PeerTag, _ fields: (inout ByteWriter) -> Void) {
+        let start = count
+        write(UInt32(0))
+        write(tag.rawValue)
+        fields(&self)
+        overwrite(UInt32(clamping: count - start - PeerFrame.prefixBytes), at: start)
+    }
+
     mutating func write(_ partition: PartitionID) { writeVarint(UInt64(partition.rawValue)) }
 
     mutating func write(_ group: GroupID) { writeVarint(UInt64(group.rawValue)) }

@@ -26,13 +26,7 @@ extension PeerMessage: LinkMessage {
     package func lane(bulkBytes: Int) -> PeerLane {
         switch self {
         case .snapshotChunk: return .bulk
-        case .raft(_, let message):
-            guard case .append(let request) = message.body, let last = request.entries.last,
-                last.index <= request.commit
-            else { return .live }
-            var bytes = 0
-            for entry in request.entries { bytes += entry.data.count }
-            return bytes >= bulkBytes ? .bulk : .live
+        case .raft(_, let message): return message.load(bulkBytes: bulkBytes).lane
         case .fetched(let reply):
             guard reply.mayBeOvertaken, !reply.publications.isEmpty else { return .live }
             var bytes = 0
@@ -102,5 +96,19 @@ extension PeerMessage: LinkMessage {
         case .copies, .standing, .pulse, .overloaded: true
         default: shard == 0
         }
+    }
+}
+
+extension RaftMessage {
+    /// What the message means for a link. See `PeerMessage.lane`.
+    @inline(__always)
+    package func load(bulkBytes: Int) -> (isAppend: Bool, entryBytes: Int, lane: PeerLane) {
+        guard case .append(let request) = body else { return (false, 0, .live) }
+        var (bytes, isCommitted) = (0, false)
+        for row in request.entries.indices {
+            bytes += request.entries[row].data.count
+            isCommitted = request.entries[row].index <= request.commit
+        }
+        return (true, bytes, isCommitted && bytes >= bulkBytes ? .bulk : .live)
     }
 }

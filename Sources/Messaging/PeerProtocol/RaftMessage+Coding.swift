@@ -19,14 +19,21 @@ extension RaftMessage {
         case forkReport = 14
     }
 
+    /// Appends the same frame as `PeerMessage.raft` does.
+    package func encode(of group: GroupID, into writer: inout ByteWriter) {
+        writer.writeFrame(.raft) { writer in
+            writer.write(group)
+            encode(into: &writer)
+        }
+    }
+
     /// Format: from u64, to u64, term varint, tag u8, then the fields of the body.
     func encode(into writer: inout ByteWriter) {
-        func header(_ tag: Tag) {
-            writer.write(from.rawValue)
-            writer.write(to.rawValue)
-            writer.writeVarint(term)
-            writer.write(tag.rawValue)
-        }
+        writer.write(from.rawValue)
+        writer.write(to.rawValue)
+        writer.writeVarint(term)
+        @inline(__always)
+        func header(_ tag: Tag) { writer.write(tag.rawValue) }
         switch body {
         case .preVote(let request):
             header(.preVote)
@@ -86,6 +93,24 @@ extension VoteRequest {
     }
 }
 
+extension FrameRun {
+    /// Takes the next frame if it has a Raft message for a group that `isWanted`. Most frames have one, and this saves
+    /// making a `PeerMessage` of it.
+    @inline(__always)
+    package mutating func nextRaftMessage(if isWanted: (GroupID) -> Bool) throws(DecodeError) -> (GroupID, RaftMessage)?
+    {
+        guard let content = first, content[0] == PeerTag.raft.rawValue else { return nil }
+        var decoder = PeerDecoder(reader: ByteReader(content))
+        decoder.reader.position = 1
+        let group = try decoder.group()
+        guard isWanted(group) else { return nil }
+        next()
+        let message = try decoder.raftMessage()
+        try decoder.reader.expectEnd()
+        return (group, message)
+    }
+}
+
 extension PeerDecoder {
     mutating func raftMessage() throws(DecodeError) -> RaftMessage {
         let from = NodeID(try reader.read(UInt64.self))
@@ -98,6 +123,7 @@ extension PeerDecoder {
         return RaftMessage(from: from, to: to, term: term, body: try raftBody(tag))
     }
 
+    @inline(__always)
     private mutating func raftBody(_ tag: RaftMessage.Tag) throws(DecodeError) -> RaftMessage.Body {
         switch tag {
         case .preVote: return .preVote(try voteRequest())

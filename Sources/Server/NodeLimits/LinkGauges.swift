@@ -1,4 +1,3 @@
-import Broker
 import Cluster
 import Locks
 import Primitives
@@ -10,17 +9,6 @@ package final class LinkGauges: Sendable {
         let count = AtomicCount()
         /// The part of `count` that is in the link's queue.
         var queued = 0
-    }
-
-    /// What a broker has added to the counts for a batch of messages.
-    package struct Transit {
-        fileprivate var amounts: [(node: NodeID, bytes: Int)] = []
-
-        package init() {}
-
-        package mutating func add(_ item: Envelope) {
-            if item.countedBytes > 0 { amounts.append((item.to, item.countedBytes)) }
-        }
     }
 
     private let gauges = RankedLock(.registry, [NodeID: Gauge]())
@@ -39,32 +27,33 @@ package final class LinkGauges: Sendable {
         }
     }
 
-    /// The batch has reached its links. Called on the mesh's loop.
-    package func end(_ transit: Transit, at mesh: Mesh) {
-        guard !transit.amounts.isEmpty else { return }
+    /// The batch has reached its link. Called on the mesh's loop.
+    package func end(_ batch: FrameBatch, at mesh: Mesh) {
+        guard batch.countedBytes > 0 else { return }
         // Measure first, so that no shard briefly sees too low a count.
         measure(mesh)
-        end(transit)
+        end(batch)
     }
 
     /// The batch no longer waits for the mesh's loop.
-    package func end(_ transit: Transit) {
-        guard !transit.amounts.isEmpty else { return }
-        gauges.withLock { gauges in
-            for (node, bytes) in transit.amounts { gauges[node]?.count.add(-bytes) }
-        }
+    package func end(_ batch: FrameBatch) {
+        guard batch.countedBytes > 0 else { return }
+        gauges.withLock { $0[batch.receiver]?.count.add(-batch.countedBytes) }
     }
 
     /// Reads the sizes of the links' queues. Called on the mesh's loop.
     package func measure(_ mesh: Mesh) {
-        let sizes = gauges.withLock { Array($0.keys) }.map { (node: $0, bytes: mesh.queuedBytes(to: $0)) }
-        gauges.withLock { gauges in
-            for (node, bytes) in sizes {
-                guard let gauge = gauges[node], gauge.queued != bytes else { continue }
-                gauge.count.add(bytes - gauge.queued)
-                gauges[node]?.queued = bytes
+        let isBusy = gauges.withLock { gauges in
+            var (index, isBusy) = (gauges.startIndex, false)
+            while index != gauges.endIndex {
+                let bytes = mesh.queuedBytes(to: gauges.keys[index])
+                let former = exchange(&gauges.values[index].queued, with: bytes)
+                if bytes != former { gauges.values[index].count.add(bytes - former) }
+                isBusy = isBusy || bytes > 0
+                gauges.formIndex(after: &index)
             }
+            return isBusy
         }
-        hasQueues.store(sizes.contains { $0.bytes > 0 }, ordering: .relaxed)
+        hasQueues.store(isBusy, ordering: .relaxed)
     }
 }

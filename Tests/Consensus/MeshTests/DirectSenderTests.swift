@@ -43,11 +43,10 @@ import Testing
     /// Sends as another shard does. Returns true if that did not need the mesh's loop.
     @discardableResult
     private func send(_ messages: PeerMessage..., at node: TestNode) -> Bool {
-        var encoded = EncodedMessages(capacity: messages.count)
-        for message in messages { encoded.add(message, for: node.identity.node == from ? to : from) }
-        node.mesh.direct.send(&encoded)
-        if !encoded.isEmpty { node.shards[0].loop.execute { [encoded] in node.mesh.send(encoded) } }
-        return encoded.isEmpty
+        let batch = FrameBatch(messages, for: node.identity.node == from ? to : from)
+        let isSent = node.mesh.direct.send([batch]) == 1
+        if !isSent { node.shards[0].loop.execute { node.mesh.forward([batch]) } }
+        return isSent
     }
 
     private func body(_ size: Int) -> PeerMessage {
@@ -111,20 +110,19 @@ import Testing
     func finishesPartialWrite(isEncrypted: Bool) async throws {
         try await withIdleLink(isEncrypted: isEncrypted) { a, b in
             var last = UInt64(0)
-            var rest = EncodedMessages(capacity: 2)
+            var rest: [FrameBatch] = []
             await whileBlocked(a) {
                 await whileBlocked(b) {
                     while rest.isEmpty, last < 2000 {
                         last = last + 1
-                        rest = EncodedMessages(capacity: 2)
-                        for message in [body(60_000), number(last)] { rest.add(message, for: to) }
-                        a.mesh.direct.send(&rest)
+                        let batch = FrameBatch([body(60_000), number(last)], for: to)
+                        if a.mesh.direct.send([batch]) == 0 { rest = [batch] }
                     }
                 }
             }
             try #require(last > 1 && !rest.isEmpty)
             #expect(try await receives(Array(0..<last), at: b))
-            try await a.onLoop { [rest] in $0.send(rest) }
+            try await a.onLoop { [rest] in $0.forward(rest) }
             #expect(try await receives(Array(0...last), at: b))
         }
     }

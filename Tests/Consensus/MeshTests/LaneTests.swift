@@ -81,16 +81,16 @@ import Testing
             GroupID(rawValue: 1),
             RaftMessage(from: NodeID(1), to: NodeID(2), term: 1, body: .heartbeat(commit: 1, context: 0))
         )
-        #expect(lane.holdsBack(small))
-        #expect(!lane.holdsBack(append(2, from: 5, size: 1, commit: 1)))
-        #expect(!lane.holdsBack(heartbeat))
-        #expect(!lane.holdsBack(PeerMessage.keepalive))
+        #expect(lane.holdsBack(small.appendGroup))
+        #expect(!lane.holdsBack(append(2, from: 5, size: 1, commit: 1).appendGroup))
+        #expect(!lane.holdsBack(heartbeat.appendGroup))
+        #expect(!lane.holdsBack(PeerMessage.keepalive.appendGroup))
         #expect(lane.next()?.count == 10)
-        #expect(lane.holdsBack(small))
+        #expect(lane.holdsBack(small.appendGroup))
         #expect(lane.next()?.count == 20)
-        #expect(lane.holdsBack(small))
+        #expect(lane.holdsBack(small.appendGroup))
         #expect(lane.next()?.count == 30)
-        #expect(!lane.holdsBack(small))
+        #expect(!lane.holdsBack(small.appendGroup))
         #expect(lane.isEmpty)
         #expect(lane.bytes == 0)
     }
@@ -176,19 +176,16 @@ import Testing
         "a group's appends stay in order across lanes, while another group's overtake them",
         arguments: [false, true]
     )
-    func appendOrder(areEncoded: Bool) async throws {
+    func appendOrder(areTogether: Bool) async throws {
         try await withUnreadLink { a, b, release in
             let to = b.identity.node
             let large = (0..<40).map { append(1, from: LogIndex(1 + $0), size: 512 << 10, commit: 1000) }
             let live = append(1, from: 41, size: 10, commit: 40)
             let other = append(2, from: 7001, size: 10, commit: 7000)
             try await a.onLoop { mesh in
-                var encoded = EncodedMessages(capacity: 1)
-                for message in large + [live, other] {
-                    if areEncoded { encoded.add(message, for: to) } else { mesh.send(to: to, message) }
-                }
-                mesh.direct.send(&encoded)
-                mesh.send(encoded)
+                let messages = large + [live, other]
+                guard !areTogether else { return _ = mesh.send(FrameBatch(messages, for: to)) }
+                for message in messages { mesh.send(to: to, message) }
             }
             release()
             #expect(try await eventually { b.seen { $0.appends.count } == 42 })

@@ -310,10 +310,8 @@ import Testing
         #expect(a.seen { $0.downs }.isEmpty)
         let unsent = try await a.onLoop { mesh in
             mesh.send(to: NodeID(12345), PeerMessage.keepalive)
-            var batch = EncodedMessages(capacity: 2)
-            for _ in 0..<2 { batch.add(PeerMessage.keepalive, for: NodeID(12345)) }
-            mesh.direct.send(&batch)
-            mesh.send(batch)
+            let batch = FrameBatch([PeerMessage.keepalive, .keepalive], for: NodeID(12345))
+            if mesh.direct.send([batch]) == 0 { mesh.forward([batch]) }
             return mesh.unsent
         }
         #expect(unsent == 3)

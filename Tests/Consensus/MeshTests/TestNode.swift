@@ -66,7 +66,8 @@ final class TestNode: Sendable {
                     if isUnauthenticated { seen.strangersRefusals += 1 }
                 }
             }
-        } onMessage: { content, sender throws(DecodeError) in
+        } onMessages: { frames, sender throws(DecodeError) in
+            guard let content = frames.next() else { return }
             let message = try PeerMessage(decoding: content)
             box.seen.withLock { seen in
                 switch message {

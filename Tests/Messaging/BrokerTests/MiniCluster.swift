@@ -188,7 +188,7 @@ final class MiniCluster {
         let output = broker.output
         broker.output = BrokerOutput()
         onTurn(broker, output)
-        for (to, message) in output.peers.map({ ($0.to, $0.message) })
+        for (to, message) in output.peers.sent
         where !cut.contains([id, to]) && brokers[to] != nil && !isLost(id, to, message) {
             var frame = ByteWriter(capacity: 256)
             message.encode(into: &frame)

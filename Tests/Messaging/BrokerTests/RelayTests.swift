@@ -47,7 +47,7 @@ import Testing
     /// Returns the kinds of the messages since the last call: first those for nodes, then those for hubs.
     /// Answers to roll calls are left out.
     private func takeOutput() -> String {
-        var texts = context.output.peers.map { "\($0.message)" }.filter { !$0.hasPrefix("signal(") }
+        var texts = context.output.peers.sent.map { "\($0.message)" }.filter { !$0.hasPrefix("signal(") }
         for case (_, .hub(let message)) in context.output.shards { texts.append("\(message)") }
         context.output = BrokerOutput()
         return texts.map { text in String(text.prefix { $0 != "(" }) }.joined(separator: " ")
@@ -105,7 +105,7 @@ import Testing
         let relay = RoomRelay(partition: partition, context: context)
         findOwner(relay)
         func answer(next: UInt64) -> String {
-            for case .fetch(let request) in context.output.peers.map(\.message) {
+            for case .fetch(let request) in context.output.peers.sent.map(\.message) {
                 let head = RoomHead(epoch: 5, first: 1, next: next)
                 let reply = FetchReply(partition: partition, token: request.token, room: room, status: .ok, head: head)
                 relay.receive(reply, from: two)
@@ -132,7 +132,7 @@ import Testing
         let relay = RoomRelay(partition: partition, context: context)
         let room = RoomName("be:a")
         func answer(epoch: UInt64) -> String {
-            for case .fetch(let request) in context.output.peers.map(\.message) {
+            for case .fetch(let request) in context.output.peers.sent.map(\.message) {
                 let head = RoomHead(epoch: epoch, first: 4, next: 4)
                 let reply = FetchReply(partition: partition, token: request.token, room: room, status: .ok, head: head)
                 relay.receive(reply, from: two)
@@ -158,7 +158,7 @@ import Testing
         let relay = RoomRelay(partition: partition, context: context)
         let room = RoomName("be:a")
         var requests: [FetchRequest] {
-            context.output.peers.compactMap { if case .fetch(let request) = $0.message { request } else { nil } }
+            context.output.peers.sent.compactMap { if case .fetch(let request) = $0.message { request } else { nil } }
         }
         findOwner(relay)
         relay.register(room, hub: 1, count: 1)
@@ -204,7 +204,7 @@ import Testing
         findOwner(relay)
         relay.read(KeyTests.batch("GET k")[...], hub: 1, token: .nobody)
         let replies: [(NodeID, KeyReadReply.Status)] = [(three, .ok(.replied([]))), (two, .busy)]
-        for case .keyRead(let read) in context.output.peers.map(\.message) {
+        for case .keyRead(let read) in context.output.peers.sent.map(\.message) {
             for (node, status) in replies {
                 relay.receive(KeyReadReply(partition: partition, token: read.token, status: status), from: node)
             }
@@ -435,7 +435,7 @@ import Testing
             advance(to: time, ticking: relay)
             let state: KeyPartition.PollReply = time == 0 ? .waits : .unknown
             let status = KeyReadReply.Status.ok(.replied([state.rawValue]))
-            for case .keyRead(let read) in context.output.peers.map(\.message) {
+            for case .keyRead(let read) in context.output.peers.sent.map(\.message) {
                 relay.receive(KeyReadReply(partition: partition, token: read.token, status: status), from: two)
             }
             expectSame(takeOutput(), expected)

@@ -327,6 +327,8 @@ struct Swarm {
         settings.pendingBytes = random.pick([4 << 10, 64 << 20, 64 << 20])
         settings.link = LinkLimits(capacity: random.pick([2 << 10, 64 << 20, 64 << 20]))
         settings.link.smallPayload = 1
+        // Even the smallest bulk message uses the bulk lane.
+        settings.link.bulkBytes = 1
         return settings
     }
 }

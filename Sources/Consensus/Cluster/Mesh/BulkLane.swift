@@ -22,12 +22,8 @@ package struct BulkLane {
     package var isEmpty: Bool { frames.isEmpty }
     package var count: Int { frames.count }
 
-    /// Whether a message must be queued here, too, because appends of its group must stay in order.
-    package func holdsBack(_ message: some LinkMessage) -> Bool {
-        !appends.isEmpty && hasAppends(of: message.appendGroup)
-    }
-
-    func hasAppends(of group: GroupID?) -> Bool { group.flatMap { appends[$0] } != nil }
+    /// Whether a message with this `appendGroup` must be queued here, too, to keep the group's appends in order.
+    package func holdsBack(_ group: GroupID?) -> Bool { group.flatMap { appends[$0] } != nil }
 
     /// Queues an encoded message. `group` is its `appendGroup`.
     package mutating func append(_ frame: [UInt8], group: GroupID?) {

@@ -8,7 +8,7 @@ import Primitives
 package final class DirectSender: Sendable {
     private struct State {
         var sockets: [NodeID: SharedSocket] = [:]
-        /// Batches on their way to the mesh's loop.
+        /// Lists of batches on their way to the mesh's loop.
         var forwarded = 0
     }
 
@@ -21,20 +21,23 @@ package final class DirectSender: Sendable {
 
     init(maxFrame: Int) { maxBytes = min(maxFrame, DirectSender.largestBatch) }
 
-    /// Sends and removes what it can. Unless nothing is left, the caller must pass the rest to `Mesh.send`.
-    package func send(_ messages: inout EncodedMessages) {
-        if messages.bytes.count <= maxBytes, messages.areLive {
-            for _ in 0..<DirectSender.maxReceivers {
-                guard let receiver = messages.frames.first?.receiver,
-                    let socket = state.withLock({ $0.forwarded == 0 ? $0.sockets[receiver] : nil }),
-                    messages.remove(for: receiver, if: socket.send)
+    /// Sends as many of the first batches as it can, and returns their number. The caller must pass the rest to
+    /// `Mesh.forward`.
+    package func send(_ batches: [FrameBatch]) -> Int {
+        var sent = 0
+        if batches.reduce(0, { $0 + $1.bytes.count }) <= maxBytes, batches.allSatisfy({ $0.isLive }) {
+            for batch in batches.prefix(DirectSender.maxReceivers) {
+                guard let socket = state.withLock({ $0.forwarded == 0 ? $0.sockets[batch.receiver] : nil }),
+                    socket.send(batch.bytes, count: batch.frames.count)
                 else { break }
+                sent += 1
             }
         }
-        if !messages.isEmpty { state.withLock { $0.forwarded += 1 } }
+        if sent < batches.count { state.withLock { $0.forwarded += 1 } }
+        return sent
     }
 
-    /// The links have queued a batch that `send` had left over.
+    /// The links have queued what `send` had left over.
     func noteQueued() {
         state.withLock { state in
             precondition(state.forwarded > 0, "every batch is offered to the direct sender first")

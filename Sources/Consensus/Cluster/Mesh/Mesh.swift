@@ -31,8 +31,9 @@ package final class Mesh: @unchecked Sendable {
         var statistics: LinkStatistics
     }
 
-    /// Takes the content of a frame, which is only valid during the call. An error resets the link.
-    package typealias Receiver = (_ content: UnsafeRawBufferPointer, _ sender: NodeID) throws(DecodeError) -> Void
+    /// Takes at least one of the frames, which are only valid during the call. It is called again for the rest, unless
+    /// the link has ended meanwhile. An error resets the link.
+    package typealias Receiver = (_ frames: inout FrameRun, _ sender: NodeID) throws(DecodeError) -> Void
 
     package let direct: DirectSender
     private(set) var identity: MeshIdentity
@@ -44,7 +45,7 @@ package final class Mesh: @unchecked Sendable {
     private let admit: (Hello) -> String?
     private let dismiss: (Hello) -> String?
     private let onEvent: (MeshEvent) -> Void
-    let onMessage: Receiver
+    let onMessages: Receiver
     let witness: (any MeshWitness)?
     /// The watermark that this node announced last.
     private var ownWatermark: [UInt8] = []
@@ -91,7 +92,7 @@ package final class Mesh: @unchecked Sendable {
     ///   - dismiss: returns the reason if the cluster has removed this peer by force. It overrides all other refusals.
     ///   - witness: stores the watermarks of other nodes, and checks the ones that they have stored for this node.
     ///   - onEvent: called with all events, in order. It may call `send`, but not `stop`.
-    ///   - onMessage: the same for the messages of a link that is up.
+    ///   - onMessages: the same for the messages of a link that is up.
     package init(
         shard: Shard,
         identity: MeshIdentity,
@@ -104,7 +105,7 @@ package final class Mesh: @unchecked Sendable {
         dismiss: @escaping (Hello) -> String? = { _ in nil },
         witness: (any MeshWitness)? = nil,
         onEvent: @escaping (MeshEvent) -> Void,
-        onMessage: @escaping Receiver
+        onMessages: @escaping Receiver
     ) {
         self.shard = shard
         self.identity = identity
@@ -117,7 +118,7 @@ package final class Mesh: @unchecked Sendable {
         self.dismiss = dismiss
         self.witness = witness
         self.onEvent = onEvent
-        self.onMessage = onMessage
+        self.onMessages = onMessages
         var system = SystemRandomNumberGenerator()
         random = Xoshiro256(seed: system.next())
         for peer in peers where peer.name != identity.name { add(peer) }
@@ -280,19 +281,21 @@ package final class Mesh: @unchecked Sendable {
     /// Queues a message, which is sent with all others at the end of this turn. Without a link, it is dropped and
     /// counted. Returns false if the message is larger than a frame may be, and can never be sent.
     @discardableResult
-    package func send(to node: NodeID, _ message: some LinkMessage) -> Bool {
-        if let link = link(to: node) { return link.send(message) }
-        unsent += 1
+    package func send(to node: NodeID, _ message: some LinkMessage) -> Bool { send(FrameBatch([message], for: node)) }
+
+    /// The same for messages that are already encoded.
+    @discardableResult
+    package func send(_ batch: FrameBatch) -> Bool {
+        if let link = link(to: batch.receiver) { return link.send(batch) }
+        unsent += UInt64(batch.frames.count)
         return true
     }
 
-    /// Queues the messages that `direct` has left over, as `send(to:_:)` would.
-    package func send(_ messages: EncodedMessages) {
-        guard !messages.isEmpty else { return }
-        defer { direct.noteQueued() }
-        for frame in messages.frames {
-            if let link = link(to: frame.receiver) { _ = link.send(frame, of: messages.bytes) } else { unsent += 1 }
-        }
+    /// Queues the batches that `direct` has left over.
+    package func forward(_ batches: [FrameBatch]) {
+        guard !batches.isEmpty else { return }
+        for batch in batches { send(batch) }
+        direct.noteQueued()
     }
 
     private func link(to node: NodeID) -> MeshLink? {

@@ -55,7 +55,7 @@ final class MeshLink: ByteStreamHandler {
     private var peerHello: [UInt8] = []
     /// This node's watermark as the peer remembers it. Not trusted until the peer has sent its proof.
     private var knownWatermark: [UInt8] = []
-    private var output = ByteWriter()
+    private var output: [UInt8] = []
     private var isListed = false
     /// Upper bound for the queued bytes: the size of the stream's queue at the last flush, and everything written since
     /// then. It leaves out only output that was batched with that of other streams and that the kernel did not accept.
@@ -331,75 +331,78 @@ final class MeshLink: ByteStreamHandler {
     /// Bytes that are queued for the peer, without the bulk lane.
     var queuedBytes: Int { output.count + stream.queuedBytes }
 
-    /// Queues a message, which is sent at the end of this turn. Returns false if the message was dropped because it is
+    /// Queues messages, which are sent at the end of this turn. Returns false if one of them was dropped because it is
     /// larger than a frame may be.
-    func send(_ message: some LinkMessage) -> Bool {
-        guard state == .established else { return false }
-        if message.lane() == .bulk || bulk.holdsBack(message) {
-            var frame = ByteWriter()
-            message.encode(into: &frame)
-            return sendBulk(frame.bytes, group: message.appendGroup)
+    func send(_ batch: FrameBatch) -> Bool {
+        let maxFrame = mesh.settings.maxFrame
+        var (start, end, count) = (0, 0, 0)
+        var (isComplete, checksOrder) = (true, !bulk.isEmpty)
+        // Consecutive live frames are queued together.
+        func queueLive() {
+            guard count > 0, state == .established else { return }
+            batch.bytes.withUnsafeBytes { output += UnsafeRawBufferPointer(rebasing: $0[start..<end]) }
+            admit(messages: count, size: end - start)
+            (start, count) = (end, 0)
         }
-        let before = output.count
-        message.encode(into: &output)
-        return admitLastFrame(size: output.count - before)
+        for frame in batch.frames {
+            if frame.lane == .live, frame.size <= maxFrame, !(checksOrder && bulk.holdsBack(frame.appendGroup)) {
+                end += frame.size
+                count += 1
+                if end - start >= MeshLink.largeOutput { queueLive() }
+                continue
+            }
+            queueLive()
+            let range = end..<(end + frame.size)
+            (start, end, checksOrder) = (range.upperBound, range.upperBound, true)
+            if frame.size > maxFrame {
+                isComplete = false
+            } else if state == .established {
+                sendBulk(Array(batch.bytes[range]), group: frame.appendGroup)
+            }
+        }
+        queueLive()
+        return isComplete
     }
 
-    /// The same for a message that is already encoded.
-    func send(_ frame: EncodedMessages.Frame, of bytes: [UInt8]) -> Bool {
-        guard state == .established else { return false }
-        if frame.lane == .bulk || bulk.hasAppends(of: frame.appendGroup) {
-            return sendBulk(Array(bytes[frame.range]), group: frame.appendGroup)
-        }
-        output.writeRaw(bytes[frame.range])
-        return admitLastFrame(size: frame.range.count)
-    }
+    /// This much output is passed to the stream before the turn ends.
+    private static let largeOutput = 256 << 10
 
-    /// Applies the link's limits to the live message that was just added to `output`.
-    private func admitLastFrame(size: Int) -> Bool {
-        guard size <= mesh.settings.maxFrame else {
-            output.bytes.removeLast(size)
-            return false
-        }
+    /// Applies the link's limits to the live messages that were just added to `output`.
+    private func admit(messages: Int, size: Int) {
         queueBound += size
-        mesh.count(self) { $0.messagesOut += 1 }
+        mesh.count(self) { $0.messagesOut += UInt64(messages) }
         if queueBound > mesh.settings.maxQueue {
             queueBound = queuedBytes
             if queueBound > mesh.settings.maxQueue {
                 mesh.count(self) { $0.overflows += 1 }
-                reset("the outbound queue is above \(mesh.settings.maxQueue) bytes")
-                return true
+                return reset("the outbound queue is above \(mesh.settings.maxQueue) bytes")
             }
         }
-        if output.count >= 256 << 10 { handOver() }
+        if output.count >= MeshLink.largeOutput { handOver() }
         list()
-        return true
     }
 
     /// Queues this node's watermark, if the peer supports watermarks.
     func send(watermark: [UInt8]) {
         guard state == .established, witness != nil else { return }
-        WatermarkFrame.encode(watermark, into: &output)
+        output.write { WatermarkFrame.encode(watermark, into: &$0) }
         list()
     }
 
     func send(_ frame: DetourFrame) {
         guard state == .established, supportsDetours else { return }
         let before = output.count
-        frame.encode(into: &output)
-        _ = admitLastFrame(size: output.count - before)
+        output.write { frame.encode(into: &$0) }
+        admit(messages: 1, size: output.count - before)
     }
 
-    private func sendBulk(_ frame: [UInt8], group: GroupID?) -> Bool {
-        guard frame.count <= mesh.settings.maxFrame else { return false }
+    private func sendBulk(_ frame: [UInt8], group: GroupID?) {
         guard bulk.bytes + frame.count <= mesh.settings.maxBulkQueue else {
             // Drop the message. A reset of the link would also lose votes and live messages.
-            mesh.count(self) { $0.bulkDropped += 1 }
-            return true
+            return mesh.count(self) { $0.bulkDropped += 1 }
         }
         bulk.append(frame, group: group)
         list()
-        return true
     }
 
     /// Has the link flushed at the end of this turn.
@@ -412,9 +415,9 @@ final class MeshLink: ByteStreamHandler {
 
     private func handOver() {
         guard output.count > 0 else { return }
-        write(output.bytes)
+        write(output)
         // Do not keep the buffer of a single huge message.
-        output.bytes.removeAll(keepingCapacity: output.bytes.capacity <= 1 << 20)
+        output.removeAll(keepingCapacity: output.capacity <= 1 << 20)
     }
 
     /// Sends everything that was queued in this turn with one system call.
@@ -426,12 +429,12 @@ final class MeshLink: ByteStreamHandler {
             // The bytes are only copied if the kernel does not accept them immediately. The stream may ask for bulk
             // messages during this call.
             var bytes: [UInt8] = []
-            swap(&bytes, &output.bytes)
+            swap(&bytes, &output)
             mesh.count(self) { $0.bytesOut += UInt64(bytes.count) }
             stream.send(bytes)
             if output.count == 0, bytes.capacity <= 1 << 20 {
                 bytes.removeAll(keepingCapacity: true)
-                output.bytes = bytes
+                output = bytes
             }
         } else {
             handOver()
@@ -553,20 +556,20 @@ final class MeshLink: ByteStreamHandler {
                     break
                 }
                 let frame = UnsafeRawBufferPointer(rebasing: rest[..<size])
+                guard isHandshake || isForLink(tag: frame[PeerFrame.prefixBytes]) else {
+                    place += try deliverMessages(in: rest)
+                    continue
+                }
                 place += size
                 if tls == nil { mesh.count(self) { $0.bytesIn += UInt64(size) } }
                 if isHandshake {
                     take(try HandshakeFrame(decoding: frame, version: mesh.identity.protocolVersion), frame)
-                } else if frame[PeerFrame.prefixBytes] == WatermarkFrame.tag, let witness {
+                } else if frame[PeerFrame.prefixBytes] == WatermarkFrame.tag {
                     let watermark = frame[(PeerFrame.prefixBytes + 1)...].prefix(WatermarkFrame.limit)
-                    witness.hear([UInt8](watermark), from: node)
-                } else if frame[PeerFrame.prefixBytes] == DetourFrame.tag, supportsDetours {
+                    witness?.hear([UInt8](watermark), from: node)
+                } else {
                     let content = UnsafeRawBufferPointer(rebasing: frame[PeerFrame.prefixBytes...])
                     mesh.paths.receive(try DetourFrame(decoding: content), on: self, in: mesh)
-                } else {
-                    try mesh.onMessage(UnsafeRawBufferPointer(rebasing: frame[PeerFrame.prefixBytes...]), node)
-                    mesh.count(self) { $0.messagesIn += 1 }
-                    lastMessage = mesh.now
                 }
             }
         } catch {
@@ -574,6 +577,25 @@ final class MeshLink: ByteStreamHandler {
             reset("bad \(state == .established ? "message" : "handshake"): \(error)")
         }
         return state == .ended ? bytes.count : place
+    }
+
+    private func isForLink(tag: UInt8) -> Bool {
+        tag == WatermarkFrame.tag && witness != nil || tag == DetourFrame.tag && supportsDetours
+    }
+
+    /// Passes on the complete messages at the start of the input, and returns their size.
+    private func deliverMessages(in input: UnsafeRawBufferPointer) throws(DecodeError) -> Int {
+        var run = FrameRun(in: input, limit: mesh.settings.maxFrame) { isForLink(tag: $0) }
+        defer {
+            let bytes = tls == nil ? run.takenBytes : 0
+            mesh.count(self) {
+                $0.bytesIn += UInt64(bytes)
+                $0.messagesIn += UInt64(run.takenFrames)
+            }
+        }
+        while !run.isEmpty, state != .ended { try mesh.onMessages(&run, node) }
+        lastMessage = mesh.now
+        return run.takenBytes
     }
 
     /// May also be called during a write.

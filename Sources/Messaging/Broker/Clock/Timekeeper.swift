@@ -101,7 +101,7 @@ final class Timekeeper {
             hasLossyLinks: context.peers.hasLossyLinks,
             isCatchingUp: isCatchingUp
         )
-        context.output.peers.append(Envelope(peer.id, .pulse(pulse)))
+        context.transmit(.pulse(pulse), to: peer.id)
     }
 
     func receivePulse(_ pulse: NodePulse, from node: NodeID) {

@@ -36,7 +36,7 @@ final class ReplicaCount {
         let own = context.replicas.all.compactMap { replica in
             leads(replica) ? rows[replica.row].flatMap { $0.term == replica.raft.term ? $0 : nil } : nil
         }
-        if isCounted, !own.isEmpty { context.output.peers.append(Envelope(node, .copies(own))) }
+        if isCounted, !own.isEmpty { context.transmit(.copies(own), to: node) }
     }
 
     private func leads(_ replica: Replica) -> Bool {

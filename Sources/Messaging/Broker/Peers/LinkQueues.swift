@@ -17,14 +17,19 @@ struct LinkQueues {
     }
 
     /// The bytes that all shards have sent to the node, and that the network has not taken yet.
-    func bytesWaiting(for node: NodeID) -> Int { self[node]?.value ?? 0 }
+    func bytesWaiting(for node: NodeID) -> Int {
+        for row in links.indices where links[row].node == node { return links[row].waiting.value }
+        return 0
+    }
 
     /// The peers whose links are too congested for this leader's entries.
     func congestedPeers(of replica: Replica, limits: LinkLimits) -> [NodeID] {
-        links.compactMap { node, waiting in
-            let bytes = waiting.value
-            guard bytes > limits.entries else { return nil }
-            return bytes > limits.reserve || replica.raft.hasEntriesInFlight(to: node) ? node : nil
+        var congested: [NodeID] = []
+        for row in links.indices {
+            let (node, bytes) = (links[row].node, links[row].waiting.value)
+            guard bytes > limits.entries else { continue }
+            if bytes > limits.reserve || replica.raft.hasEntriesInFlight(to: node) { congested.append(node) }
         }
+        return congested
     }
 }

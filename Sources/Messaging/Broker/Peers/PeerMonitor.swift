@@ -43,7 +43,7 @@ final class PeerMonitor {
         if context.peers[node]?.isSuspected == true { context.output.events.append(.peerRecovered(node)) }
         let peer = context.peers.connect(node, at: context.now)
         if !leaderships.isEligible, context.settings.shard == 0 {
-            context.output.peers.append(Envelope(node, .standing(mayLead: false)))
+            context.transmit(.standing(mayLead: false), to: node)
         }
         timekeeper.sendPulse(to: peer, asks: true)
         ownerships.announce(to: node)

@@ -93,7 +93,7 @@ extension ShardContext {
         if node == settings.node {
             agenda.post(.presence(partition, message))
         } else {
-            output.peers.append(Envelope(node, .presence(partition, message)))
+            transmit(.presence(partition, message), to: node)
         }
     }
 }

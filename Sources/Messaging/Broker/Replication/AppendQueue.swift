@@ -111,7 +111,7 @@ final class AppendQueue {
             replica.raft.step(message)
             replica.scheduleWork()
         } else {
-            context.output.peers.append(Envelope(node, .raft(replica.group, message)))
+            context.transmit(message, of: replica.group)
         }
     }
 }

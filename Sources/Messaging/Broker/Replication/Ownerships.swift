@@ -112,7 +112,7 @@ final class Ownerships {
     /// Brings a newly connected node up to date on the groups that this shard leads.
     func announce(to node: NodeID) {
         let list = ownedPartitions
-        if !list.isEmpty { context.output.peers.append(Envelope(node, .owners(list))) }
+        if !list.isEmpty { context.transmit(.owners(list), to: node) }
         replicaCount.sendAll(node)
     }
 

@@ -169,8 +169,7 @@ final class RaftDriver {
         owner?.closeReads()
         if let soft = ready.softState { ownerships.roleChanged(replica, to: soft) }
         ready.messages.drain { message in
-            let node = message.to
-            context.send(.raft(replica.group, message), to: node)
+            context.transmit(message, of: replica.group)
         }
 
         appends.persist(&ready, of: replica)

@@ -8,7 +8,7 @@ import Rooms
 /// empties them after each input, each list in order. The arrays keep their capacity.
 package struct BrokerOutput {
     /// To other nodes.
-    package var peers: [Envelope] = []
+    package var peers = PeerOutput()
     /// To the disk.
     package var storage: [StorageRequest] = []
     /// To this shard's client connections.
@@ -35,11 +35,11 @@ package struct BrokerOutput {
 
     /// Removes all elements. The capacity is kept for the next turn, unless it is unusually large.
     package mutating func removeAll() {
-        guard edge.capacity <= 4096, peers.capacity <= 4096 else {
+        guard edge.capacity <= 4096 else {
             self = BrokerOutput()
             return
         }
-        if !peers.isEmpty { peers.removeAll(keepingCapacity: true) }
+        peers.removeAll()
         if !storage.isEmpty { storage.removeAll(keepingCapacity: true) }
         if !edge.isEmpty { edge.removeAll(keepingCapacity: true) }
         if !shards.isEmpty { shards.removeAll(keepingCapacity: true) }

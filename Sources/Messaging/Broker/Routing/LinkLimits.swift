@@ -21,6 +21,8 @@ package struct LinkLimits: Sendable {
     var bestEffortReserve: Int { publications + (reserve - publications) / 2 }
     /// Smaller payloads are not counted before they reach the link.
     package var smallPayload = 1024
+    /// See `PeerMessage.lane`.
+    package var bulkBytes = PeerMessage.bulkBytes
 
     /// - Parameter capacity: the bytes at which the link is reset.
     package init(capacity: Int) {
@@ -75,9 +77,7 @@ extension PeerMessage {
     var payloadBytes: Int {
         func size(_ publications: [Publication]) -> Int { publications.reduce(0) { $0 + $1.body.count } }
         switch self {
-        case .raft(_, let message):
-            guard case .append(let request) = message.body else { return 0 }
-            return request.entries.reduce(0) { $0 + $1.data.count }
+        case .raft(_, let message): return message.load(bulkBytes: PeerMessage.bulkBytes).entryBytes
         case .publish(let stream): return stream.commands.reduce(0) { $0 + $1.count }
         case .announce(_, _, let body), .announceCounted(_, _, _, let body), .offer(_, _, _, let body):
             return body.count

@@ -63,9 +63,7 @@ final class MessageRouter {
     func receive(_ message: PeerMessage, from node: NodeID) {
         switch message {
         // For Raft groups.
-        case .raft(let group, let raftMessage):
-            if group == .control { controlCatchUp.noteLeaderCommit(in: raftMessage) }
-            driver.receive(raftMessage, to: group, from: node)
+        case .raft(let group, let raftMessage): receive(raftMessage, to: group, from: node)
         case .quiesce(let group, let term, let lastIndex):
             driver.quiescence.receiveRequest(for: group, term: term, lastIndex: lastIndex, from: node)
         case .wake(let group): context.replicas[group].map(driver.quiescence.wakeLocally)
@@ -181,6 +179,12 @@ final class MessageRouter {
         case .recordsReply(let token, let revision):
             controlCatchUp.receive(revision: revision, token: token, from: node)
         }
+    }
+
+    @inline(__always)
+    func receive(_ message: RaftMessage, to group: GroupID, from node: NodeID) {
+        if group == .control { controlCatchUp.noteLeaderCommit(in: message) }
+        driver.receive(message, to: group, from: node)
     }
 
     private func receive(_ signal: RelaySignal, about partition: PartitionID, from node: NodeID) {

@@ -92,7 +92,7 @@ final class SnapshotReceiver {
         else { return false }
         askedAt = context.now
         reportFork(to: leader)
-        context.output.peers.append(Envelope(leader, .snapshotRequest(replica.group)))
+        context.transmit(.snapshotRequest(replica.group), to: leader)
         return true
     }
 

@@ -121,19 +121,15 @@ final class AdminRelay: @unchecked Sendable {
 
     // MARK: Answering
 
-    /// Returns false if the message does not belong to an operator's request.
-    func receive(_ message: PeerMessage, from peer: NodeID) -> Bool {
-        switch message {
-        case .adminRequest(let token, let request):
-            answer(request) { [mesh] in mesh.send(to: peer, PeerMessage.adminReply(token: token, $0)) }
-        case .adminReply(let token, let reply):
-            guard let waiter = waiting[token], waiter.peer == peer else { return true }
-            waiting[token] = nil
-            waiter.alarm.cancel()
-            waiter.done(reply)
-        default: return false
-        }
-        return true
+    func receive(_ request: AdminRequest, token: UInt64, from peer: NodeID) {
+        answer(request) { [mesh] in mesh.send(to: peer, PeerMessage.adminReply(token: token, $0)) }
+    }
+
+    func receive(_ reply: AdminReply, token: UInt64, from peer: NodeID) {
+        guard let waiter = waiting[token], waiter.peer == peer else { return }
+        waiting[token] = nil
+        waiter.alarm.cancel()
+        waiter.done(reply)
     }
 
     private func answer(_ request: AdminRequest, _ done: @escaping @Sendable (AdminReply) -> Void) {

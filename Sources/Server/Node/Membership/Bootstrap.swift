@@ -137,8 +137,10 @@ final class Bootstrap: @unchecked Sendable {
         if let router { router.receive(restoreOf: peer) } else { restoredPeer = peer }
     }
 
-    func receive(_ message: PeerMessage, from node: NodeID) {
-        if let router { return router.receive(message, from: node) }
+    func receive(_ frames: inout FrameRun, from node: NodeID) throws(DecodeError) {
+        if let router { return try router.receive(&frames, from: node) }
+        guard let content = frames.next() else { return }
+        let message = try PeerMessage(decoding: content)
         switch message {
         case .copies, .standing:
             if kept.count == Bootstrap.keptMax { kept.removeFirst() }
@@ -165,7 +167,7 @@ final class Bootstrap: @unchecked Sendable {
             passOnLevel(of: node)
             router.receive(.up(node, name: name))
         }
-        for (node, message) in kept { router.receive(message, from: node) }
+        for (node, message) in kept { router.deliver(message, from: node) }
         kept = []
     }
 

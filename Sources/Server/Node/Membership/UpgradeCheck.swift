@@ -53,7 +53,7 @@ enum UpgradeCheck {
                 return refusal ?? "\(setup.own.id) is checking the versions of its peers, and will be back in a moment"
             },
             onEvent: { _ in },
-            onMessage: { _, _ in }
+            onMessages: { frames, _ in frames.next() }
         )
         // If the port cannot be opened, the start that follows says why.
         if (try? await mesh.start()) != nil {

@@ -68,24 +68,43 @@ final class MeshRouter: Sendable {
         first.deliver(.call { $0.broker.onLevelTold(level, by: node) }, to: 0)
     }
 
-    func receive(_ message: PeerMessage, from node: NodeID) {
-        switch message {
-        case .quotaUsage(let usage): quotas.receive(usage, from: node)
-        case .emulation(let packet): emulation.receive(packet)
-        default: if !relay.receive(message, from: node) { deliver(message, from: node) }
+    /// Returns after a message for the node itself, because an answer to it may end the link.
+    func receive(_ frames: inout FrameRun, from node: NodeID) throws(DecodeError) {
+        first.beginInput()
+        while true {
+            try first.broker.onRaftMessages(from: node, &frames)
+            guard let content = frames.next() else { return }
+            let message = try PeerMessage(decoding: content)
+            switch message {
+            case .quotaUsage(let usage): return quotas.receive(usage, from: node)
+            case .emulation(let packet): return emulation.receive(packet)
+            case .adminRequest(let token, let request): return relay.receive(request, token: token, from: node)
+            case .adminReply(let token, let reply): return relay.receive(reply, token: token, from: node)
+            default: route(message, from: node)
+            }
         }
     }
 
-    private func deliver(_ message: PeerMessage, from node: NodeID) {
+    /// Takes a message that has arrived before there were brokers.
+    func deliver(_ message: PeerMessage, from node: NodeID) {
+        first.beginInput()
+        route(message, from: node)
+    }
+
+    private func route(_ message: PeerMessage, from node: NodeID) {
         if map.shards == 1 {
-            first.deliver(.peer(node, message), to: 0)
+            first.receive(message, from: node)
         } else if let partition = message.partition {
-            first.deliver(.peer(node, message), to: map.shard(of: partition))
+            route(message, from: node, to: map.shard(of: partition))
         } else {
             for shard in 0..<map.shards where message.concerns(shard: shard, shardOf: map.shard) {
-                first.deliver(.peer(node, message), to: shard)
+                route(message, from: node, to: shard)
             }
         }
+    }
+
+    private func route(_ message: PeerMessage, from node: NodeID, to shard: Int) {
+        if shard == 0 { first.receive(message, from: node) } else { first.deliver(.peer(node, message), to: shard) }
     }
 
     /// This node or its peer was removed by force: by `vencejo forget`, or when the cluster was recovered from the loss

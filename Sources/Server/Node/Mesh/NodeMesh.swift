@@ -65,9 +65,7 @@ final class NodeMesh: Sendable {
             dismiss: { bootstrap.dismissal($0) },
             witness: bootstrap,
             onEvent: { bootstrap.receive($0) },
-            onMessage: { content, node throws(DecodeError) in
-                bootstrap.receive(try PeerMessage(decoding: content), from: node)
-            }
+            onMessages: { frames, node throws(DecodeError) in try bootstrap.receive(&frames, from: node) }
         )
         do {
             _ = try await links.start()
@@ -227,28 +225,24 @@ final class NodeMesh: Sendable {
     func admit(_ members: MemberList) { bootstrap.admit(members) }
 
     /// Sends the messages of a shard's broker. Called on that shard's loop.
-    func send(_ messages: [Envelope], from shard: Int) {
-        var transit = LinkGauges.Transit()
-        if shard == 0 {
-            for item in messages {
-                links.send(to: item.to, item.message)
-                transit.add(item)
+    func send(_ output: PeerOutput, from shard: Int) {
+        guard shard != 0 else {
+            return output.forEachBatch { batch in
+                links.send(batch)
+                gauges.end(batch, at: links)
             }
-            return gauges.end(transit, at: links)
         }
-        var encoded = EncodedMessages(capacity: messages.count)
-        for item in messages {
-            encoded.add(item.message, for: item.to)
-            transit.add(item)
-        }
-        links.direct.send(&encoded)
-        if encoded.isEmpty { gauges.end(transit) } else { inboxes.post(.forPeers(encoded, transit), to: 0) }
+        var batches: [FrameBatch] = []
+        output.forEachBatch { batches.append($0) }
+        let rest = batches[links.direct.send(batches)...]
+        for batch in batches[..<rest.startIndex] { gauges.end(batch) }
+        if !rest.isEmpty { inboxes.post(.forPeers(rest.map { $0.detached() }), to: 0) }
     }
 
     /// Sends the messages of another shard. Called on shard 0's loop.
-    func forward(_ messages: EncodedMessages, _ transit: LinkGauges.Transit) {
-        links.send(messages)
-        gauges.end(transit, at: links)
+    func forward(_ batches: [FrameBatch]) {
+        links.forward(batches)
+        for batch in batches { gauges.end(batch, at: links) }
     }
 
     /// Tells all shards how full the links are. Called on shard 0's loop.

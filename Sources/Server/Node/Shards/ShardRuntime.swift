@@ -33,7 +33,7 @@ final class ShardRuntime: @unchecked Sendable {
         case peerUp(NodeID)
         case peerDown(NodeID)
         case peer(NodeID, PeerMessage)
-        case forPeers(EncodedMessages, LinkGauges.Transit)
+        case forPeers([FrameBatch])
         case shard(ShardMessage)
         case appended(ticket: UInt64, StorageError?)
         case entriesRead(token: UInt64, [Entry]?)
@@ -82,6 +82,8 @@ final class ShardRuntime: @unchecked Sendable {
         var batch: LogBatch
     }
 
+    /// The broker has been given the time since `beginInput`.
+    private var isClockCurrent = false
     private var lateness = LoopLateness()
     private var descriptors: DescriptorReserve
     /// The broker's requests that `step` is carrying out. Empty at other times.
@@ -124,9 +126,8 @@ final class ShardRuntime: @unchecked Sendable {
         resp.start()
         forwarders = ShardForwarders(node.configuration, broker, gateway, node.events, node.logger)
         node.inboxes.open(shard.index) { [self] messages in
-            advanceIfIdle()
+            beginInput()
             for message in messages { receive(message) }
-            shard.setNeeds(.step)
         }
         shard.atEndOfTurn(.step) { [self] in step() }
         shard.startTicking()
@@ -232,27 +233,43 @@ final class ShardRuntime: @unchecked Sendable {
     /// Passes a message to this shard at once, or to another one at the end of the turn.
     func deliver(_ message: consuming Message, to index: Int) {
         if index == shard.index {
-            advanceIfIdle()
+            beginInput()
             receive(message)
         } else {
             outgoing.add(message, for: index)
+            shard.setNeeds(.step)
         }
+    }
+
+    /// Call it before passing on inputs that have all arrived by now.
+    func beginInput() {
+        advanceIfIdle()
+        isClockCurrent = false
         shard.setNeeds(.step)
+    }
+
+    /// Follows `beginInput`.
+    func receive(_ message: PeerMessage, from peer: NodeID) {
+        // These are timed or answered on arrival, when the cached time may be from before a pause.
+        switch message {
+        case .pulse: readClock()
+        case .fetch, .publish, .channelQuery: if !isClockCurrent { readClock() }
+        default: break
+        }
+        broker.onPeerMessage(from: peer, message)
+    }
+
+    private func readClock() {
+        broker.advance(now: MonotonicClock.now(), wall: WallClock.ofMachine())
+        isClockCurrent = true
     }
 
     private func receive(_ message: Message) {
         switch message {
         case .peerUp(let peer): broker.onPeerUp(peer, waiting: node.mesh?.gauges.count(for: peer))
         case .peerDown(let peer): broker.onPeerDown(peer)
-        case .peer(let peer, let message):
-            // These are timed or answered on arrival, when the cached time may be from before a pause.
-            switch message {
-            case .pulse, .fetch, .publish, .channelQuery:
-                broker.advance(now: MonotonicClock.now(), wall: WallClock.ofMachine())
-            default: break
-            }
-            broker.onPeerMessage(from: peer, message)
-        case .forPeers(let messages, let transit): node.mesh?.forward(messages, transit)
+        case .peer(let peer, let message): receive(message, from: peer)
+        case .forPeers(let batches): node.mesh?.forward(batches)
         case .shard(let message):
             countInTransit(message, -1)
             broker.onShardMessage(message)

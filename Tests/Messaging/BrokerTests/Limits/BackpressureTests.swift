@@ -205,7 +205,9 @@ import Testing
         fillLink(from: keyOwner, to: waiter.number).value = 0
         var counted = 0
         cluster.onTurn = { _, output in
-            for envelope in output.peers { if case .keyServed = envelope.message { counted += envelope.countedBytes } }
+            output.peers.forEachBatch { batch in
+                for case .keyServed in batch.messages { counted += batch.countedBytes }
+            }
         }
         pusher.execute("RPUSH list \(text)")
         run(100, waiter)

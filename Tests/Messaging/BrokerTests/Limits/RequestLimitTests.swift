@@ -58,7 +58,7 @@ import Testing
         cluster.holdsReads = true
         cluster.onTurn = { _, output in
             for case .readEach(let token, _, _, _) in output.storage { reads.append(token) }
-            for case .fetched(let reply) in output.peers.map(\.message) where reply.status == .busy {
+            for case .fetched(let reply) in output.peers.sent.map(\.message) where reply.status == .busy {
                 refused.append(reply.token)
             }
         }

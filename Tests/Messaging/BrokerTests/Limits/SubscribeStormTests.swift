@@ -138,7 +138,10 @@ import Testing
         cluster.run(milliseconds: 100)
         var mostRequests = 0
         cluster.onTurn = { _, output in
-            mostRequests = max(mostRequests, output.peers.count { if case .fetch = $0.message { true } else { false } })
+            mostRequests = max(
+                mostRequests,
+                output.peers.sent.count { if case .fetch = $0.message { true } else { false } }
+            )
         }
         cluster.kill(1)
         let crowd = (0..<10).map { MiniClient(cluster, on: 2 + $0 % 2) }

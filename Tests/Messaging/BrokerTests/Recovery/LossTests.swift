@@ -72,7 +72,7 @@ import Testing
                 entries: []
             )
             replica.receiver.receive(chunk, from: leader)
-            expectSame(context.output.peers.count, replies)
+            expectSame(context.output.peers.sent.count, replies)
         }
         replica.receiver.peerIsDown(leader)
         expectSame(context.replicas.retire(group, version: 99, term: term) == nil, true)

@@ -28,11 +28,11 @@ import Testing
     }
 
     @Test func `bytes for a peer count until they have left the inbox`() {
-        var transit = LinkGauges.Transit()
-        for bytes in [30, 0, 1] { transit.add(Envelope(NodeID(2), .emulation([]), countedBytes: bytes)) }
+        let writer = FrameWriter(for: NodeID(2))
+        writer.countedBytes = 31
         let gauges = LinkGauges()
         gauges.count(for: NodeID(2)).add(100)
-        gauges.end(transit)
+        gauges.end(writer.batch)
         #expect(gauges.count(for: NodeID(2)).value == 69)
     }
 

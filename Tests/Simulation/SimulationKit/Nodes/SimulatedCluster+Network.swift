@@ -9,29 +9,41 @@ import Rooms
 
 /// What the mesh does with frames and connections.
 extension SimulatedCluster {
-    func send(_ message: PeerMessage, from node: SimulatedNode, to id: NodeID) {
+    func send(_ batch: FrameBatch, from node: SimulatedNode) {
+        var rest = batch.bytes[...]
+        for frame in batch.frames {
+            send(frame, Array(rest.prefix(frame.size)), from: node, to: batch.receiver)
+            rest = rest.dropFirst(frame.size)
+        }
+    }
+
+    private func send(_ frame: FrameBatch.Frame, _ bytes: [UInt8], from node: SimulatedNode, to id: NodeID) {
+        let message: PeerMessage
+        do {
+            message = try PeerMessage(decoding: bytes[PeerFrame.prefixBytes...])
+        } catch {
+            return fail("a frame from \(node.id) to \(id) cannot be decoded: \(error)")
+        }
         if case .raft(let group, let raft) = message { oracle.observe(raft, of: group, from: node) }
         let to = Int(id.rawValue) - 1
         let pair = network.pairs[network.pair(node.index, to)]
         guard pair.isConnected, network.believesUp[network.link(node.index, to)] else { return }
-        var writer = ByteWriter()
-        message.encode(into: &writer)
-        network.traffic?.count(message, frame: writer.bytes, from: node.id)
+        network.traffic?.count(message, frame: bytes, from: node.id)
         let row = network.link(node.index, to)
-        let lane = lane(of: message, row)
+        let lane = lane(of: frame, row)
         var delay = networkRandom.around(swarm.latency * network.directions[row].slowness)
         if lane == .bulk { delay = delay + swarm.latency * networkRandom.below(20) }
         let arrival = max(network.directions[row][lane].lastArrival, now + delay + .microseconds(20))
         network.directions[row][lane].lastArrival = arrival
-        network.directions[row][lane].frames.append((arrival, writer.bytes, message.appendGroup))
+        network.directions[row][lane].frames.append((arrival, bytes, frame.appendGroup))
         log { "\(node.id) -> \(id) \(SimulatedCluster.summary(message))" }
         schedule(nodes[to], .deliver(from: node.index, epoch: pair.epoch, lane), after: arrival - now)
     }
 
-    /// Chooses the lane like a real mesh link, except that even the smallest bulk message uses the bulk lane.
-    private func lane(of message: PeerMessage, _ row: Int) -> PeerLane {
-        if message.lane(bulkBytes: 1) == .bulk { return .bulk }
-        guard let group = message.appendGroup else { return .live }
+    /// Chooses the lane like a real mesh link.
+    private func lane(of frame: FrameBatch.Frame, _ row: Int) -> PeerLane {
+        if frame.lane == .bulk { return .bulk }
+        guard let group = frame.appendGroup else { return .live }
         return network.directions[row].bulk.frames.contains { $0.group == group } ? .bulk : .live
     }
 

@@ -371,7 +371,7 @@ extension SimulatedCluster {
                 for event in output.events { note(event, at: node) }
                 for decision in output.decisions { execute(decision, at: node) }
                 for request in output.storage { store(request, shard: shard, at: node) }
-                for item in output.peers { send(item.message, from: node, to: item.to) }
+                output.peers.forEachBatch { send($0, from: node) }
                 for (to, message) in output.shards { send(message, toShard: to, of: node) }
                 for directive in output.edge { ClientDispatch(node, shard: shard).deliver(directive) }
                 if !output.edge.isEmpty {
