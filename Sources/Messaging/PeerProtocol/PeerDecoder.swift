@@ -204,7 +204,7 @@ struct PeerDecoder {
         let room = try roomName()
         let flags = try reader.readByte()
         let known = FetchRequest.registerFlag | FetchRequest.linearizableFlag | FetchRequest.authorFlag
-        guard flags & ~(known | FetchRequest.foldFlag | FetchRequest.listenFlag) == 0 else {
+        guard flags & ~(known | FetchRequest.foldFlag | FetchRequest.listenFlag | FetchRequest.lastFlag) == 0 else {
             throw .unknown(field: "fetch flags", value: UInt64(flags))
         }
         let epoch = try reader.read(UInt64.self)
@@ -228,6 +228,9 @@ struct PeerDecoder {
         if flags & FetchRequest.foldFlag != 0 {
             guard let order = FoldOrder(rawValue: try reader.readByte()) else { throw .malformed("order of a read") }
             request.foldOrder = order
+        }
+        if flags & FetchRequest.lastFlag != 0 {
+            request.last = try LastMessages(limit: uint32("fetch limit"), before: reader.readVarint())
         }
         return request
     }

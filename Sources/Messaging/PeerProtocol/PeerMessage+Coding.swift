@@ -286,6 +286,7 @@ extension FetchRequest {
     static let authorFlag: UInt8 = 4
     static let foldFlag: UInt8 = 16
     static let listenFlag: UInt8 = 32
+    static let lastFlag: UInt8 = 64
 
     func encode(into writer: inout ByteWriter) {
         writer.write(partition)
@@ -294,6 +295,7 @@ extension FetchRequest {
         var flags = (register ? FetchRequest.registerFlag : 0) | (linearizable ? FetchRequest.linearizableFlag : 0)
         if foldOrder != nil { flags |= FetchRequest.foldFlag }
         if onlyListens { flags |= FetchRequest.listenFlag }
+        if last != nil { flags |= FetchRequest.lastFlag }
         writer.write(author.isKnown ? flags | FetchRequest.authorFlag : flags)
         writer.write(epoch)
         writer.writeVarint(from)
@@ -302,6 +304,7 @@ extension FetchRequest {
         writer.writeBytes(consumer)
         if author.isKnown { author.encode(into: &writer) }
         if let foldOrder { writer.write(foldOrder.rawValue) }
+        if let last { writer.writeVarints(UInt64(last.limit), last.before) }
     }
 }
 

@@ -62,6 +62,9 @@ struct RandomMessages {
             request.author = cursorDetails().author
             request.foldOrder = FoldOrder(rawValue: UInt8(truncatingIfNeeded: request.limit % 4))
             request.onlyListens = request.subscribers % 2 == 0
+            if request.subscribers % 3 == 0 {
+                request.last = LastMessages(limit: ~request.limit, before: ~request.from)
+            }
             return .fetch(request)
         case 6:
             let status: FetchReply.Status = [.ok, .notOwner(node()), .busy, .tooManyCursors, .noMemory][

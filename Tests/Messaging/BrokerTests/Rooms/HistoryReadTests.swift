@@ -150,6 +150,29 @@ struct HistoryReadTests {
         #expect(cluster.bytesRead - before < 20_000)
     }
 
+    @Test(
+        "the last messages take one request to the owner, or two below feature level 7",
+        arguments: [(6, 2), (7, 1)] as [(UInt16, UInt64)],
+        [0, 1 << 20]
+    )
+    func lastMessages(level: (number: UInt16, requests: UInt64), cache: Int) throws {
+        let cluster = try cluster {
+            $0.highestFeatureLevel = level.number
+            $0.tailBytesPerPartition = cache
+        }
+        spread(8, over: ["long:a"], cluster)
+        let owner = try #require(cluster.owner(of: "long:a"))
+        let client = MiniClient(cluster, on: owner % 3 + 1)
+        for (before, expected): (UInt64, [UInt64]) in [(.max, [8, 7, 6]), (8, [7, 6, 5]), (3, [2, 1]), (1, [])] {
+            let fetches = cluster.broker(owner).counters.fetches
+            let command = client.history("long:a", since: Position(epoch: 0, offset: before), limit: 3, reverse: true)
+            cluster.run(milliseconds: 10)
+            MiniClient.deliver(cluster, [client])
+            #expect(offsets(client, command) == expected)
+            #expect(cluster.broker(owner).counters.fetches - fetches == (expected.isEmpty ? 1 : level.requests))
+        }
+    }
+
     @Test("reads wait for a slow disk without timing out, and another node's read does not wait for all of them")
     func queued() throws {
         let cluster = try cluster()
