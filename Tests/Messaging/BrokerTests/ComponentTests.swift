@@ -208,8 +208,8 @@ import Testing
     @Test("messages of a room's new epoch are not sent under its former one", arguments: [0, 20])
     func epochsOfOutgoingRooms(otherRooms: Int) {
         let room = RoomName("a")
-        var audience = Audience()
-        var outgoing = OutgoingRooms()
+        let audience = Audience()
+        let outgoing = OutgoingRooms()
         audience.register(NodeID(2), in: room, subscribers: 1)
         func add(_ offset: UInt64, in room: RoomName, epoch: UInt64) {
             _ = outgoing.add(Publication(offset: offset, timestamp: 0, body: []), in: room, epoch: epoch, audience)
@@ -222,6 +222,13 @@ import Testing
         let offsets: [[UInt64]] = rows.map { $0.publications.map(\.offset) }
         #expect(rows.map(\.epoch) == [3, 9])
         #expect(offsets == [[5], [1, 2]])
+
+        // The next entries begin new rows, whatever the earlier ones were.
+        var drained = 0
+        outgoing.drain { _ in drained += 1 }
+        #expect(drained == otherRooms + 2)
+        add(3, in: room, epoch: 9)
+        #expect(outgoing.rows.map { $0.publications.map(\.offset) } == [[3]])
     }
 
     @Test("a room that is being deleted cannot be registered, even while it still has expired messages")
@@ -277,7 +284,7 @@ import Testing
     func missingRoomsOnStandby() throws {
         var state = try state()
         var deletions = RoomDeletions()
-        var audience = Audience()
+        let audience = Audience()
         func told(at time: Timestamp) -> [RoomName] {
             defer { deletions.ended() }
             return deletions.next(&state, audience, isPressing: true, time: time, at: .zero, vacancy: .seconds(60))
@@ -326,7 +333,7 @@ import Testing
     func vacantRoomWithListener() throws {
         var state = try stateWithVacantRoom()
         var deletions = RoomDeletions()
-        var audience = Audience()
+        let audience = Audience()
         audience.register(NodeID(2), in: RoomName("short:a"), subscribers: 1)
         let steps: [(Timestamp, Int)] = [(100_000, 1), (100_999, 0), (101_000, 1)]
         for (time, visited) in steps {

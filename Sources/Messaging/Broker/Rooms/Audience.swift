@@ -6,8 +6,17 @@ import Rooms
 /// clients of each node have subscribed to.
 ///
 /// This is soft state of the partition's owner. Relays register everything again with each new owner.
-struct Audience {
-    private struct Listeners {
+final class Audience {
+    /// The nodes that get a room's messages. It shares the room's registrations, and so needs no allocation.
+    struct Nodes: RandomAccessCollection {
+        fileprivate var rows: ShortList<Listeners>
+
+        var startIndex: Int { 0 }
+        var endIndex: Int { rows.count }
+        subscript(index: Int) -> NodeID { rows[index].node }
+    }
+
+    fileprivate struct Listeners {
         var node: NodeID
         var subscribers: UInt32
         /// See `FetchRequest.onlyListens`.
@@ -30,22 +39,20 @@ struct Audience {
 
     var roomNames: Dictionary<RoomName, some Any>.Keys { rooms.keys }
 
-    var isEmpty: Bool { rooms.isEmpty && patterns.allSatisfy { $0.list.isEmpty } }
+    var isEmpty: Bool { rooms.isEmpty && !hasPatterns }
+    private var hasPatterns: Bool { patterns.indices.contains { !patterns[$0].list.isEmpty } }
 
-    func hasListeners(_ room: RoomName) -> Bool { rooms[room] != nil }
+    func hasListeners(_ room: RoomName) -> Bool { rooms.index(forKey: room) != nil }
 
     /// Whether any of the room's subscribers may have a position.
     func hasPositions(in room: RoomName) -> Bool { rooms[room]?.contains { !$0.onlyListens } ?? false }
 
     /// Returns the nodes that a message of the room is sent to, and the total number of subscribers there.
-    func listeners(to room: RoomName) -> (nodes: [NodeID], receivers: Int) {
-        var nodes: [NodeID] = []
+    func listeners(to room: RoomName) -> (nodes: Nodes, receivers: Int) {
+        var nodes = Nodes(rows: rooms[room] ?? ShortList())
         var receivers = 0
-        for row in rooms[room] ?? ShortList() {
-            nodes.append(row.node)
-            receivers += Int(row.subscribers)
-        }
-        guard patterns.contains(where: { !$0.list.isEmpty }), !room.isHidden else { return (nodes, receivers) }
+        for row in nodes.rows.indices { receivers += Int(nodes.rows[row].subscribers) }
+        guard hasPatterns, !room.isHidden else { return (nodes, receivers) }
         let channel = names.channel(of: room)
         for (node, _, patterns) in patterns {
             var isMatch = false
@@ -53,14 +60,15 @@ struct Audience {
                 isMatch = true
                 receivers += Int(row.count)
             }
-            if isMatch, !nodes.contains(node) { nodes.append(node) }
+            guard isMatch, !nodes.contains(node) else { continue }
+            nodes.rows.append(Listeners(node: node, subscribers: 0, onlyListens: true))
         }
         return (nodes, receivers)
     }
 
     // MARK: Registrations
 
-    mutating func register(_ node: NodeID, in room: RoomName, subscribers: UInt32, onlyListens: Bool = false) {
+    func register(_ node: NodeID, in room: RoomName, subscribers: UInt32, onlyListens: Bool = false) {
         let listeners = Listeners(node: node, subscribers: subscribers, onlyListens: onlyListens)
         guard let index = rooms.index(forKey: room) else {
             var rows = ShortList<Listeners>()
@@ -77,13 +85,13 @@ struct Audience {
 
     /// Ignores rooms that the node has not registered. Otherwise a count that arrives after the node has left the room
     /// would add the room again.
-    mutating func count(_ node: NodeID, in room: RoomName, subscribers: UInt32) {
+    func count(_ node: NodeID, in room: RoomName, subscribers: UInt32) {
         guard let known = rooms[room]?.first(where: { $0.node == node }) else { return }
         register(node, in: room, subscribers: subscribers, onlyListens: known.onlyListens)
     }
 
     /// Returns true if the room has no listeners left.
-    mutating func remove(_ node: NodeID, from room: RoomName) -> Bool {
+    func remove(_ node: NodeID, from room: RoomName) -> Bool {
         guard let index = rooms.index(forKey: room) else { return false }
         guard rooms.values[index].contains(where: { $0.node != node }) else {
             rooms.remove(at: index)
@@ -94,7 +102,7 @@ struct Audience {
     }
 
     /// The node's link is lost. Its subscribers still count, because a link that was only reset is back in a moment.
-    mutating func distrust(_ node: NodeID) {
+    func distrust(_ node: NodeID) {
         rooms = rooms.mapValues { rows in
             var rows = rows
             for row in rows.indices where rows[row].node == node { rows[row].isConfirmed = false }
@@ -105,7 +113,7 @@ struct Audience {
     }
 
     /// Removes what the node has not registered again since `distrust`.
-    mutating func removeUnconfirmed(of node: NodeID) {
+    func removeUnconfirmed(of node: NodeID) {
         guard distrusted.remove(node) != nil else { return }
         rooms = rooms.compactMapValues { rows in
             var kept = rows
@@ -116,11 +124,11 @@ struct Audience {
     }
 
     /// Replaces all patterns of the node.
-    mutating func setPatterns(_ counts: [PatternCount], of node: NodeID) {
+    func setPatterns(_ counts: [PatternCount], of node: NodeID) {
         setPatterns(PatternList(counts), version: 0, of: node)
     }
 
-    private mutating func setPatterns(_ list: PatternList, version: UInt64, of node: NodeID) {
+    private func setPatterns(_ list: PatternList, version: UInt64, of node: NodeID) {
         unconfirmedPatterns.remove(node)
         patterns.removeAll { $0.node == node }
         guard !list.isEmpty || version > 0 else { return }
@@ -129,7 +137,7 @@ struct Audience {
     }
 
     /// Returns false if the changes were made to another list than the one here.
-    mutating func changePatterns(_ changes: PatternChanges, of node: NodeID) -> Bool {
+    func changePatterns(_ changes: PatternChanges, of node: NodeID) -> Bool {
         if changes.former == 0 {
             setPatterns(PatternList(changes.counts), version: changes.version, of: node)
             return true

@@ -263,7 +263,7 @@ final class RelayedRooms {
     private func forward(_ publications: [Publication], in room: Room, epoch: UInt64) {
         guard !publications.isEmpty else { return }
         context.counters.broadcasts += UInt64(publications.count)
-        notify(.publications(room.name, epoch: epoch, publications), hubs: room.hubs)
+        for hub in room.hubs { context.notify(.publications(room.name, epoch: epoch, publications), to: hub) }
     }
 
     // MARK: Answers of the owner

@@ -16,6 +16,8 @@ final class RoomOwner: Owner {
     /// The rooms of the partition.
     var state: PartitionState
     private(set) var audience: Audience
+    /// Empty between calls of `sendResults`.
+    private let outgoing = OutgoingRooms()
     /// Nil until a relay needs it in this term.
     private(set) var presence: PresenceOwner?
     /// Nil while the rooms are still in Redis.
@@ -190,8 +192,7 @@ final class RoomOwner: Owner {
     override func historyWasReset() {
         // An empty list makes a relay register again.
         for room in audience.roomNames.sorted(by: RoomName.precedes) {
-            let message = PeerMessage.publications(partition, room, epoch: withState { $0.head(of: room).epoch }, [])
-            for node in audience.listeners(to: room).nodes { context.send(message, to: node) }
+            send([], of: room, epoch: withState { $0.head(of: room).epoch }, to: audience.listeners(to: room).nodes)
         }
     }
 
@@ -279,7 +280,6 @@ final class RoomOwner: Owner {
         tables?.note(effects)
         for watch in context.prefixWatches where acceptsWrites { watch.note(effects) }
         var results = OutgoingResults(of: partition, context)
-        var rooms = OutgoingRooms()
         let needsRooms = !audience.isEmpty || context.roomInvalidator != nil
         var changedStreams: [(room: RoomName, epoch: UInt64)] = []
         /// Returns the number of subscribers.
@@ -288,7 +288,7 @@ final class RoomOwner: Owner {
             context.counters.publishesAccepted += 1
             context.busyNames.sample(room, partition)
             if context.hub.observer != nil { notifyObserver(of: publication, in: room, epoch: epoch) }
-            return needsRooms ? rooms.add(publication, in: room, epoch: epoch, audience) : 0
+            return needsRooms ? outgoing.add(publication, in: room, epoch: epoch, audience) : 0
         }
         let count = effects.count
         effects.takeEach { effect in
@@ -318,22 +318,27 @@ final class RoomOwner: Owner {
             case .cursorsMoved: break
             }
         }
-        if let invalidator = context.roomInvalidator { for row in rooms.rows { invalidator.check(row.name) } }
+        if let invalidator = context.roomInvalidator { for row in outgoing.rows { invalidator.check(row.name) } }
         results.send(from: self)
         // Subscribers of rooms get these with their registrations. Those of patterns would get them twice.
-        for row in exchange(&hasInheritedEffects, with: false) ? [] : rooms.rows {
-            for node in row.nodes {
-                context.counters.fannedOut += UInt64(row.publications.count)
-                context.send(.publications(partition, row.name, epoch: row.epoch, row.publications), to: node)
-            }
+        let isInherited = exchange(&hasInheritedEffects, with: false)
+        outgoing.drain { row in
+            if !isInherited { send(row.publications, of: row.name, epoch: row.epoch, to: row.nodes) }
         }
         // An empty list makes a relay register again, which wakes the stream's readers on its node.
-        for (room, epoch) in changedStreams {
-            for node in audience.listeners(to: room).nodes {
-                context.send(.publications(partition, room, epoch: epoch, []), to: node)
+        for (room, epoch) in changedStreams { send([], of: room, epoch: epoch, to: audience.listeners(to: room).nodes) }
+        if !offers.isEmpty { offers.advance() }
+    }
+
+    private func send(_ publications: [Publication], of room: RoomName, epoch: UInt64, to nodes: Audience.Nodes) {
+        for row in nodes.indices {
+            context.counters.fannedOut += UInt64(publications.count)
+            if nodes[row] == context.settings.node {
+                context.relays[rooms: partition]?.receive(room, epoch, publications, from: nodes[row])
+            } else {
+                context.transmit(.publications(partition, room, epoch: epoch, publications), to: nodes[row])
             }
         }
-        if !offers.isEmpty { offers.advance() }
     }
 
     /// Adds what only the owner knows to the result of a command that has appended nothing.
@@ -360,10 +365,7 @@ final class RoomOwner: Owner {
         let publication = Publication(offset: 0, timestamp: context.wall, body: body)
         if context.hub.observer != nil { notifyObserver(of: publication, in: room, epoch: 0) }
         let listeners = audience.listeners(to: room)
-        for node in listeners.nodes {
-            context.counters.fannedOut += 1
-            context.send(.publications(partition, room, epoch: 0, [publication]), to: node)
-        }
+        if !listeners.nodes.isEmpty { send([publication], of: room, epoch: 0, to: listeners.nodes) }
         return listeners.receivers
     }
 

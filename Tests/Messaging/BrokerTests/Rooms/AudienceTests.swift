@@ -17,7 +17,7 @@ import Testing
 
     @Test("the subscribers and patterns of a node that is gone no longer count, and a late count does not revive them")
     func departure() {
-        var audience = Audience()
+        let audience = Audience()
         func figures() -> [Int] {
             let (nodes, receivers) = audience.listeners(to: room)
             let (rooms, subscribers) = (audience.rooms(matching: nil), Int(audience.subscribers(of: room)))
