@@ -307,6 +307,13 @@ import Testing
         let isBulkSent = try await a.onLoop { $0.send(to: to, LaneTests.chunk(33 << 20)) }
         #expect(!isBulkSent)
         #expect(try await eventually { b.seen { $0.bodies } == [1, 70_000, 20 << 20, 3] })
+        // In a batch, only the frame that is too large is left out.
+        let bodies = [4, 300_000, 33 << 20, 5].map { size in
+            PeerMessage.announce(PartitionID(1), RoomName("r"), body: [UInt8](repeating: 1, count: size)[...])
+        }
+        let isBatchSent = try await a.onLoop { $0.send(FrameBatch(bodies, for: to)) }
+        #expect(!isBatchSent)
+        #expect(try await eventually { b.seen { Array($0.bodies.dropFirst(4)) } == [4, 300_000, 5] })
         #expect(a.seen { $0.downs }.isEmpty)
         let unsent = try await a.onLoop { mesh in
             mesh.send(to: NodeID(12345), PeerMessage.keepalive)

@@ -12,11 +12,25 @@ extension Harness {
             _ = try? PeerFrame.size(at: raw, limit: PeerFrame.defaultLimit)
             return try? PeerMessage(decoding: raw)
         }
+        precondition(raftMessage(in: input) == (input.first == 1 ? borrowed : nil), "a run has the same Raft message")
         let message = try PeerMessage(decoding: input[...])
         precondition(borrowed == message, "both decoders agree")
         // The encoder leaves out what has no meaning, such as the limits of an unknown author.
         let encoded = content(of: message)
         precondition((try? content(of: PeerMessage(decoding: encoded[...]))) == encoded, "a round trip changes nothing")
+    }
+
+    private static func raftMessage(in content: [UInt8]) -> PeerMessage? {
+        // The content follows a second time, as frames with arbitrary lengths.
+        var writer = ByteWriter()
+        writer.write(UInt32(content.count))
+        writer.writeRaw(content + content)
+        return writer.withUnsafeBytes { raw in
+            var run = FrameRun(in: raw, limit: PeerFrame.defaultLimit)
+            let first = try? run.nextRaftMessage { _ in true }
+            while run.next() != nil { precondition(run.takenBytes <= raw.count, "a run ends within its input") }
+            return first.map { .raft($0.0, $0.1) }
+        }
     }
 
     private static func content(of message: PeerMessage) -> [UInt8] {
