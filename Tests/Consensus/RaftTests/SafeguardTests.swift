@@ -31,6 +31,51 @@ import Testing
         return node
     }
 
+    /// A leader whose followers have acknowledged everything, right after a round of heartbeats.
+    private func deferringLeader(electionTicks: Int = 12) throws -> RaftNode {
+        var settings = RaftSettings(electionTicks: electionTicks)
+        settings.deferral = .commits
+        var node = RaftNode(
+            id: NodeID(1),
+            group: .control,
+            membership: Membership(voters: [NodeID(1), NodeID(2), NodeID(3)]),
+            restored: RestoredReplica(),
+            settings: settings,
+            seed: 1
+        )
+        node.campaign()
+        try node.hear(.preVoteReply(granted: true))
+        try node.hear(.voteReply(granted: true))
+        for follower: UInt64 in [2, 3] { try node.hear(.appendReply(AppendReply(index: 1)), from: follower) }
+        node.tick()
+        try node.settle()
+        return node
+    }
+
+    @Test("only a follower that has just taken entries gets no heartbeat, and only for one interval")
+    func entriesAsHeartbeats() throws {
+        var node = try deferringLeader()
+        _ = node.propose([1])
+        try node.settle()
+        try node.hear(.appendReply(AppendReply(index: 2)))
+        let first = node.nextHeartbeats()
+        // This acknowledgement is late, so it says nothing about when the follower last heard from its leader.
+        try node.hear(.appendReply(AppendReply(index: 2)), from: 3)
+        let second = node.nextHeartbeats()
+        #expect([first, second] == [[3], [2, 3]])
+    }
+
+    @Test("entries replace no heartbeats that a read waits for, or if elections start early", arguments: [true, false])
+    func heartbeatsBesideEntries(isReading: Bool) throws {
+        var node = try deferringLeader(electionTicks: isReading ? 12 : 9)
+        _ = node.propose([1])
+        if isReading { _ = node.readIndex(context: 1) }
+        try node.settle()
+        try node.hear(.appendReply(AppendReply(index: 2)))
+        let receivers = node.nextHeartbeats()
+        #expect(receivers == [2, 3])
+    }
+
     @Test("a lease needs a quorum, is renewed at half time, ends before the promises, and with the membership")
     func lease() throws {
         var node = try leader()
@@ -220,6 +265,14 @@ extension RaftNode {
     {
         step(RaftMessage(from: NodeID(from), to: id, term: term, body: body))
         return try settle()
+    }
+
+    /// Lets one interval of heartbeats pass, and returns who gets one.
+    fileprivate mutating func nextHeartbeats() -> [UInt64] {
+        var ready = Ready()
+        for _ in 0..<settings.heartbeatTicks { tick() }
+        takeReady(into: &ready)
+        return ready.messages.compactMap { if case .heartbeat = $0.body { $0.to.rawValue } else { nil } }
     }
 
     /// Writes and applies everything, and returns what is sent.
