@@ -51,21 +51,6 @@ package struct BrokerOutput {
     }
 }
 
-/// A message for another node. An array of tuples would be copied and emptied by the runtime's generic code.
-package struct Envelope: Sendable {
-    package let to: NodeID
-    package let message: PeerMessage
-    /// What the broker has added to the link's count of waiting bytes. The caller subtracts it when it takes the
-    /// message.
-    package let countedBytes: Int
-
-    init(_ to: NodeID, _ message: consuming PeerMessage, countedBytes: Int = 0) {
-        self.countedBytes = countedBytes
-        self.to = to
-        self.message = message
-    }
-}
-
 /// A request to the disk. Replies arrive through the broker's `on…` methods. Replies to different kinds of requests may
 /// arrive in any order.
 package enum StorageRequest: Sendable {
