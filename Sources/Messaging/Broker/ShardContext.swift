@@ -53,6 +53,7 @@ final class ShardContext {
 
     var output = BrokerOutput()
     let agenda = TurnAgenda()
+    let tickList = TickList()
     var counters = BrokerCounters()
     var busyNames: BusyNames
     /// The turns in which the node has delivered messages to its clients. Counted only for `ReplicaReads`.

@@ -489,6 +489,8 @@ final class KeyOwner: Owner {
     override func hasDeadline(by time: Timestamp) -> Bool { withKeys { $0.isDue(time) } }
 
     /// Expires keys and blocked commands.
+    override var needsEveryTick: Bool { true }
+
     override func housekeep() {
         reads.timeOutOverdue()
         longReplies.expire(at: now, isReachable: context.isReachable)

@@ -11,6 +11,8 @@ import Rooms
 final class RaftDriver {
     let quiescence: Quiescence
     private var nextRaftTick: Instant
+    /// When a tick visits all replicas next. See `TickList`.
+    private var nextRound = Instant.zero
     /// All replicas were quiet at the last Raft tick, so the ticks that were skipped since need not be made up for.
     private var wasIdle = false
     /// Some replica may have flushed entries left in memory.
@@ -70,20 +72,29 @@ final class RaftDriver {
                 replica.scheduleWork()
             }
             doubt.tick()
+            nextRound = .zero
             wasIdle = quiescence.awake.isEmpty
         }
     }
 
-    /// Does the periodic work of all replicas. Called about every 10 ms.
+    /// Does the periodic work of the replicas. Called about every 10 ms.
     func tickReplicas() {
         if isEvicting { evictMore() }
-        installer.recountFills(among: quiescence.awake)
-        for replica in quiescence.awakeOrLeading {
-            elections.campaignIfDue(replica)
-            if replica.withRaft({ $0.releaseDeferred() || $0.awaitsPromise }) { replica.scheduleWork() }
-            housekeep(replica)
-            installer.fillIfNeeded(replica)
+        // A failover must not wait for rounds.
+        let isRound = nextRound <= context.now || !quiescence.arePeersSteady
+        if isRound { nextRound = context.now + TickList.roundInterval }
+        context.tickList.take(round: isRound ? quiescence.awakeOrLeading : nil) { replicas in
+            installer.recountFills(among: replicas)
+            for replica in replicas { tick(replica) }
         }
+    }
+
+    private func tick(_ replica: Replica) {
+        elections.campaignIfDue(replica)
+        if replica.withRaft({ $0.releaseDeferred() || $0.awaitsPromise }) { replica.scheduleWork() }
+        housekeep(replica)
+        installer.fillIfNeeded(replica)
+        if replica.needsEveryTick { replica.requestTick() }
     }
 
     /// Begins to drop entries from memory that are in segments now.
@@ -130,6 +141,7 @@ final class RaftDriver {
             replica.campaignAt = context.now
             elections.campaignIfDue(replica)
         }
+        if replica.raft.awaitsPromise { replica.requestTick() }
         replica.schedulePumpIfReady()
     }
 
@@ -172,6 +184,7 @@ final class RaftDriver {
             context.transmit(message, of: replica.group)
         }
 
+        if ready.mustSync || !ready.committed.isEmpty { replica.requestTick() }
         appends.persist(&ready, of: replica)
 
         if case .some = ready.snapshot { replaceState(of: replica) }

@@ -15,6 +15,8 @@ final class Replica {
     private(set) var roomOwner: RoomOwner?
     private(set) var keyOwner: KeyOwner?
     var isDirty = false
+    /// See `TickList`.
+    var isListedForTick = false
     /// The next pump also checks whether a snapshot, a purge or an index is due.
     var needsUpkeep = false
     /// The group no longer needs this replica, and its data is being removed from the disk.
@@ -24,7 +26,7 @@ final class Replica {
     /// The number of appends in flight in storage.
     var pendingAppends = 0
     /// When the next campaign in rank order is due.
-    var campaignAt: Instant?
+    var campaignAt: Instant? { didSet { if campaignAt != nil { requestTick() } } }
     /// How often the campaign is repeated while no leader is known.
     var campaignsLeft = 0
     var isFaulty: Bool
@@ -109,6 +111,21 @@ final class Replica {
     func scheduleWork() {
         needsUpkeep = true
         schedulePump()
+        requestTick()
+    }
+
+    /// Has the next tick visit this replica, even if it is not a round.
+    @inline(__always)
+    func requestTick() { context.tickList.add(self) }
+
+    /// Whether something under way would be slowed down by waiting for the next round of ticks.
+    var needsEveryTick: Bool {
+        if campaignAt != nil || isFaulty || replay.isReplaying || sender.isSending || receiver.isReceiving {
+            return true
+        }
+        if withRaft({ $0.leader == nil || $0.awaitsPromise || $0.isThrottled }) { return true }
+        guard let owner else { return true }
+        return owner.isServing ? owner.needsEveryTick : keyOwner != nil || raft.role == .leader
     }
 
     /// Schedules only the work on entries and messages: for the steps that every entry goes through.
@@ -135,7 +152,7 @@ final class Replica {
 
     var isTransferring: Bool { raft.transferringTo != nil || owner?.isHandingOver == true }
 
-    /// Called with every tick.
+    /// Called whenever a tick visits the replica.
     func watchReplay() {
         // A damaged replica applies nothing, and is counted as missing anyway.
         let (applied, committed) = withRaft { (isFaulty ? $0.commitIndex : $0.appliedIndex, $0.commitIndex) }

@@ -12,7 +12,7 @@ final class RoomCleaner {
     private let expiring = PacedTask(.cleanup)
     private let deleting = PacedTask(.cleanup)
     /// The last step of expiry has not reached all rooms that were due.
-    private var hasMoreExpired = false
+    private(set) var hasMoreExpired = false
 
     init(_ owner: RoomOwner) {
         self.owner = owner

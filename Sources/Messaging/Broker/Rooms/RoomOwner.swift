@@ -385,6 +385,7 @@ final class RoomOwner: Owner {
     var neededPresence: PresenceOwner {
         let made = presence ?? PresenceOwner(partition, context)
         presence = made
+        replica.requestTick()
         return made
     }
 
@@ -622,6 +623,11 @@ final class RoomOwner: Owner {
         folds.advance()
         intake.advance()
         foldedReads.advance()
+    }
+
+    override var needsEveryTick: Bool {
+        super.needsEveryTick || presence != nil || needsTicks || cleaner.hasMoreExpired || !earlyQueries.isEmpty
+            || withState { $0.hasUnflushedRows } || hasDeadline(by: time + 2 * TickList.roundInterval.milliseconds)
     }
 
     override func housekeep() {

@@ -319,7 +319,7 @@ final class RoomRelay: Relay {
         let result: Result<Int, RequestError>
         switch answer {
         case .wanted where offer.kind == .publish:
-            let command = PlainPublish.encoded(room: offer.room, body: offer.body)
+            let command = PlainMessage(room: offer.room, body: offer.body).command
             let deadline = now + context.settings.hub.requestTimeout
             return publish(command[...], hub: offer.hub, token: offer.token, deadline: deadline, isCounted: true)
         case .wanted: result = .failure(.notStored)

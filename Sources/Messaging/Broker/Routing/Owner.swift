@@ -117,8 +117,10 @@ class Owner {
     var answersEarly: Bool { false }
     /// Sends the results of the entries that were just applied.
     func sendResults() {}
-    /// Does periodic work. Called about every 10 ms.
+    /// Does periodic work. Called about every 10 ms while `needsEveryTick`, and otherwise as `TickList` says.
     func housekeep() {}
+    /// Asked of a serving owner after each `housekeep`.
+    var needsEveryTick: Bool { hasQueued || rollCall.isOpen || isHandingOver }
 
     /// Whether something that clients wait for, such as a scheduled message or an expiry, falls due by `time`.
     func hasDeadline(by time: Timestamp) -> Bool { false }
@@ -211,6 +213,7 @@ class Owner {
     final func handOver(to node: NodeID) {
         if let handover { return handover.target = node }
         handover = OwnerHandover(of: self, to: node)
+        replica.requestTick()
         handover?.beginRound()
         advanceHandover()
     }

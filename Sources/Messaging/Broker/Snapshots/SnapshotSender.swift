@@ -44,6 +44,7 @@ final class SnapshotSender {
 
     /// The oldest entry that the transfers still need from the log.
     var firstEntry: LogIndex? { transfers.values.map(\.firstEntry).min() }
+    var isSending: Bool { !transfers.isEmpty }
 
     /// Whether a snapshot of this moment may go to a follower that has lost entries. It has to hold everything that was
     /// committed with them, which the leader only knows once it has committed an entry of its own.

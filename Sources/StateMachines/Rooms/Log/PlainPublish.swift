@@ -18,8 +18,4 @@ package struct PlainPublish {
         if flags != 0 { _ = try Author(from: &reader) }
         bodyLength = reader.remaining
     }
-
-    package static func encoded(room: RoomName, body: ArraySlice<UInt8>) -> [UInt8] {
-        PlainMessage(room: room, body: body).command
-    }
 }

@@ -35,4 +35,18 @@ import Testing
         MiniClient.deliver(cluster, [client])
         #expect(client.received["later"]?.count == 1)
     }
+
+    @Test("a message that falls due between two rounds of ticks does not wait for the second")
+    func betweenRounds() throws {
+        let cluster = try MiniCluster()
+        cluster.run(milliseconds: 2000)
+        let client = MiniClient(cluster, on: try #require(cluster.owner(of: "later")))
+        client.subscribe("later")
+        for (count, delay) in [20, 30, 40, 50, 60, 220, 230, 240, 250, 260].enumerated() {
+            client.perform(operation("x\(count)", after: UInt64(delay)))
+            cluster.run(milliseconds: delay + 20)
+            MiniClient.deliver(cluster, [client])
+            #expect(client.received["later"]?.count == count + 1)
+        }
+    }
 }
