@@ -317,7 +317,7 @@ package final class Broker {
     }
 
     /// Takes a message from another shard of this node.
-    package func onShardMessage(_ message: ShardMessage) {
+    package func onShardMessage(_ message: consuming ShardMessage) {
         pacer.note(message)
         context.agenda.post(message)
     }
@@ -582,7 +582,7 @@ package final class Broker {
 
     /// The state machine of a local replica, for tests that compare replicas.
     package func partitionState(_ partition: PartitionID) -> PartitionState? {
-        context.replicas[GroupID(partition: partition)]?.roomOwner?.state
+        context.replicas[GroupID(partition: partition)]?.roomOwner?.copyOfState()
     }
 
     /// Nil unless this shard owns the room.

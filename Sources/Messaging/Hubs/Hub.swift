@@ -186,7 +186,7 @@ package final class Hub {
     package func beginTurn() {
         registry.beginTurn()
         // These come from messages that were received between two turns.
-        for case .broadcast(let room, _) in context.directives { registry.noteBroadcast(in: room) }
+        context.directives.lendEach { if case .broadcast(let room, _) = $0 { registry.noteBroadcast(in: room) } }
         uncounted = InFlight.Amount()
         if pacing.isDelaying { pacing.release(isBackedUp: isBackedUp, in: context) }
         if registry.hasDeferred { subscribes.startDeferred() }
@@ -272,7 +272,7 @@ package final class Hub {
 
     /// Same as `receive(.published)`.
     @inline(__always)
-    package func notePublished(_ token: RequestToken, _ result: Result<PublishOutcome, RequestError>) {
+    package func notePublished(_ token: RequestToken, _ result: consuming Result<PublishOutcome, RequestError>) {
         guard token.session != .node else { return router.partStored(number: token.command, result: result) }
         outcomes.count(result)
         context.emit(.published(token, result))
@@ -280,7 +280,7 @@ package final class Hub {
 
     /// Same as `receive(.received)`.
     @inline(__always)
-    package func noteReceived(_ token: RequestToken, _ result: Result<Int, RequestError>) {
+    package func noteReceived(_ token: RequestToken, _ result: consuming Result<Int, RequestError>) {
         guard token.session != .node else { return ownPublishReplies.append((token.command, result)) }
         outcomes.count(result)
         context.emit(.received(token, result))

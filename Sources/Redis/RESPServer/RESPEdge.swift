@@ -368,7 +368,7 @@ package final class RESPEdge: @unchecked Sendable {
     /// Carries out the broker's directives for the RESP server's connections.
     package func handle(_ directives: [EdgeDirective]) {
         readClocks()
-        for directive in directives { handle(directive) }
+        directives.lendEach { handle($0) }
         finishInput()
     }
 

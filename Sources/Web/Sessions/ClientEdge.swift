@@ -334,13 +334,14 @@ package final class ClientEdge {
         readClocks()
         if let tracer = diagnostics.publishes { for directive in directives { tracer.observe(directive) } }
         if let tracer = diagnostics.spans { for directive in directives { tracer.observe(directive) } }
-        // With many Redis clients, most directives are for the RESP server. Checking this without copying the directive
-        // costs nothing.
-        for index in directives.indices {
-            if case .keys = directives[index] { continue }
-            handle(directives[index])
-            if !streams.isEmpty { streams.handle(directives[index]) }
-            if !watches.isEmpty { watches.handle(directives[index]) }
+        directives.lendEach { directive in
+            switch directive {
+            // With many Redis clients, most directives are for the RESP server.
+            case .keys, .received: return
+            default: handle(directive)
+            }
+            if !streams.isEmpty { streams.handle(directive) }
+            if !watches.isEmpty { watches.handle(directive) }
         }
         deferred.runResumes()
         finishInput()

@@ -38,10 +38,20 @@ import Testing
     func emptying(count: Int) {
         let original = (0..<count).map { [$0] }
         var (array, taken) = (original, [[Int]]())
-        array.takeEach { taken.append($0) }
+        array.drain { taken.append($0) }
         #expect(taken == original && array.isEmpty && array.capacity >= count)
         array += original
-        array.dropEach()
+        array.clear()
         #expect(array.isEmpty && array.capacity >= count)
+    }
+
+    @Test("lent elements arrive in order, and stay valid while the array's variable changes")
+    func lending() {
+        var (array, seen) = ((0..<5).map { [$0] }, [[Int]]())
+        array.lendEach { element in
+            array = []
+            seen.append(element)
+        }
+        #expect(seen == (0..<5).map { [$0] })
     }
 }

@@ -195,7 +195,7 @@ final class Replica {
     var applied: LogIndex? {
         switch kind {
         case .control: nil
-        case .rooms(let owner): owner.state.applied
+        case .rooms(let owner): owner.withState { $0.applied }
         case .keys(let owner): owner.state.applied
         }
     }
@@ -204,7 +204,7 @@ final class Replica {
     var snapshot: SnapshotState? {
         switch kind {
         case .control: nil
-        case .rooms(let owner): .rooms(owner.state)
+        case .rooms(let owner): .rooms(owner.copyOfState())
         case .keys(let owner): .keys(owner.state)
         }
     }
@@ -213,7 +213,7 @@ final class Replica {
     func skip(to index: LogIndex) {
         switch kind {
         case .control: break
-        case .rooms(let owner): owner.state.skip(to: index)
+        case .rooms(let owner): owner.withState { $0.skip(to: index) }
         case .keys(let owner): owner.state.skip(to: index)
         }
     }
@@ -222,7 +222,7 @@ final class Replica {
     func replaceState(_ state: SnapshotState) {
         awaitsState = false
         switch (kind, state) {
-        case (.rooms(let owner), .rooms(let rooms)): owner.state = rooms
+        case (.rooms(let owner), .rooms(let rooms)): owner.withState { $0 = rooms }
         case (.keys(let owner), .keys(let keys)):
             owner.state = keys
             owner.slow.stateWasReplaced()

@@ -37,10 +37,10 @@ struct OutgoingResults: ~Copyable {
     mutating func send(from owner: Owner) {
         if !own.results.isEmpty, owner.streams.node(of: own.relay) != nil { relay?.receive(own) }
         if own.results.capacity <= OutgoingResults.reusedResults {
-            own.results.dropEach()
+            own.results.clear()
             swap(&context.relays.buffers.results, &own.results)
         }
-        others.takeEach { [context] results in
+        others.drain { [context] results in
             if let node = owner.streams.node(of: results.relay) { context.send(.published(results), to: node) }
         }
     }

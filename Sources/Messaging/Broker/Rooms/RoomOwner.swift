@@ -14,7 +14,7 @@ final class RoomOwner: Owner {
     }
 
     /// The rooms of the partition.
-    var state: PartitionState
+    private var state: PartitionState
     private(set) var audience: Audience
     /// Empty between calls of `sendResults`.
     private let outgoing = OutgoingRooms()
@@ -291,7 +291,7 @@ final class RoomOwner: Owner {
             return needsRooms ? outgoing.add(publication, in: room, epoch: epoch, audience) : 0
         }
         let count = effects.count
-        effects.takeEach { effect in
+        effects.drain { effect in
             switch effect {
             case .published(let relay, let sequence, let room, let outcome, let publication):
                 var result = PublishedResults.Result(sequence: sequence, outcome: outcome)

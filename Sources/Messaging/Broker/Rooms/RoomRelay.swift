@@ -294,7 +294,14 @@ final class RoomRelay: Relay {
         sendOnce(.announce(partition, room, body: body), isUrgent: isUrgent(room))
     }
 
+    /// The owner, if it is on this shard and a message to it would overtake none. A request to it cannot get lost, so
+    /// it need not be kept.
+    var ownerHere: RoomOwner? {
+        owner == context.settings.node && isClear ? context.replicas.roomOwner(serving: partition) : nil
+    }
+
     func announceCounted(_ room: RoomName, _ body: ArraySlice<UInt8>, hub: Int, token: RequestToken) {
+        if let ownerHere { return context.notify(.received(token, .success(ownerHere.announce(room, body))), to: hub) }
         guard !isDegraded else {
             return context.notify(.received(token, .success(deliverHere(room, body))), to: hub)
         }

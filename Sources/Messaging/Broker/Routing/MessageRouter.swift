@@ -218,9 +218,9 @@ final class MessageRouter {
 
     // MARK: From shards, including this one
 
-    func handle(_ message: ShardMessage) {
-        switch message {
-        case .request(let request): receive(request)
+    func handle(_ message: consuming ShardMessage) {
+        switch consume message {
+        case .request(let request): context.relays.receive(request)
         case .hub(let message):
             if case .keys(_, .success(let outcome)) = message {
                 context.replyMemory.noteArrival(of: outcome, wasPosted: true)
@@ -260,39 +260,22 @@ final class MessageRouter {
     func routeHubRequests() -> Bool {
         guard context.hub.hasRequests else { return false }
         swap(&context.hub.requests, &currentRequests)
-        for (shard, request) in currentRequests {
+        currentRequests.drain { shard, request in
             if shard == context.settings.shard {
-                receive(request)
+                context.relays.receive(request)
             } else {
                 context.output.shards.append((shard, .request(request)))
             }
         }
-        currentRequests.removeAll(keepingCapacity: true)
         return true
-    }
-
-    private func receive(_ request: RoomRequest) {
-        guard case .announceCounted(let hub, let token, let partition, let room, let body) = request,
-            let owner = ownerHere(partition)
-        else { return context.relays.receive(request) }
-        context.notify(.received(token, .success(owner.announce(room, body))), to: hub)
-    }
-
-    /// Returns the owner of a partition of rooms if it is on this shard and the relay uses it too. A request to it
-    /// cannot get lost, so the relay need not keep it.
-    private func ownerHere(_ partition: PartitionID) -> RoomOwner? {
-        guard let relay = context.relays[rooms: partition], relay.owner == context.settings.node, relay.isClear else {
-            return nil
-        }
-        return context.replicas.roomOwner(serving: partition)
     }
 
     /// Like `Hub.publish`, but counts the subscribers that the message is sent to. Returns the count if the room is
     /// owned here and nothing is queued before the message. Otherwise the count arrives as `.received`.
     func publishCounted(_ token: RequestToken, _ message: PlainMessage) -> Int? {
-        let room = message.room
+        var room: RoomName { message.room }
         // The shedder cannot pause Redis clients, so they must not use up the rates that only pause.
-        if context.hub.shedder.priority(of: room) == .low,
+        if context.hub.shedder.isEnabled, context.hub.shedder.priority(of: room) == .low,
             context.hub.shedder.admit(room, bytes: message.body.count).isRejected
         {
             context.hub.observer?.willPublish(message.body, to: room, token, isAnswered: true)
@@ -300,7 +283,7 @@ final class MessageRouter {
             return nil
         }
         if !context.agenda.hasMessages, !context.hub.hasRequests, !context.hub.stores(room), context.acceptsWrites,
-            let owner = ownerHere(context.settings.hub.map.partition(of: room))
+            let owner = context.relays[rooms: context.settings.hub.map.partition(of: room)]?.ownerHere
         {
             context.hub.observer?.willPublish(message.body, to: room, token, isAnswered: false)
             return owner.announce(room, message.body)

@@ -299,7 +299,7 @@ class Relay {
         guard var message = stream.next(for: partition, window: window, reusing: exchange(&buffers.commands, with: []))
         else { return false }
         owner.receive(message, from: node)
-        message.commands.dropEach()
+        message.commands.clear()
         swap(&buffers.commands, &message.commands)
         return true
     }

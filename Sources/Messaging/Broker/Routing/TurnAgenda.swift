@@ -46,7 +46,7 @@ final class TurnAgenda {
     func flushRelays() -> Bool {
         guard !relays.isEmpty else { return false }
         swap(&relays, &currentRelays)
-        currentRelays.takeEach { $0.flush() }
+        currentRelays.drain { $0.flush() }
         return true
     }
 
@@ -54,7 +54,7 @@ final class TurnAgenda {
     func pumpReplicas(with driver: RaftDriver) -> Bool {
         guard !replicas.isEmpty else { return false }
         swap(&replicas, &currentReplicas)
-        currentReplicas.takeEach { replica in
+        currentReplicas.drain { replica in
             replica.isDirty = false
             if !replica.isRemoved { driver.pump(replica) }
         }

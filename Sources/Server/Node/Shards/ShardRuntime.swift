@@ -127,7 +127,7 @@ final class ShardRuntime: @unchecked Sendable {
         forwarders = ShardForwarders(node.configuration, broker, gateway, node.events, node.logger)
         node.inboxes.open(shard.index) { [self] messages in
             beginInput()
-            for message in messages { receive(message) }
+            messages.lendEach { receive($0) }
         }
         shard.atEndOfTurn(.step) { [self] in step() }
         shard.startTicking()
@@ -315,7 +315,7 @@ final class ShardRuntime: @unchecked Sendable {
                 }
             }
             for request in output.storage { store(request) }
-            for (index, message) in output.shards {
+            output.shards.drain { index, message in
                 countInTransit(message, 1)
                 outgoing.add(.shard(message), for: index)
             }
