@@ -38,10 +38,36 @@ public struct ShortList<Element>: RandomAccessCollection, MutableCollection {
         }
     }
 
-    /// As for any collection, but without copying the list into an iterator.
+    /// Lends an element. The subscript copies it, even to read one field.
+    @inlinable @inline(__always) public func read<R>(_ index: Int, _ body: (Element) -> R) -> R {
+        // The optimizer only leaves out the copy with a pointer and `let`, not with `!`.
+        if index >= 2 {
+            precondition(index - 2 < rest.count, "there is an element at the index")
+            return rest.withUnsafeBufferPointer { rest in
+                guard let element = rest[index &- 2] else { preconditionFailure("the element is being changed") }
+                return body(element)
+            }
+        }
+        if index == 0, let head { return body(head) }
+        if index == 1, let second { return body(second) }
+        preconditionFailure("there is an element at the index")
+    }
+
+    /// Changes an element without moving it, in half the instructions of the subscript.
+    @inlinable @inline(__always) public mutating func change<R>(_ index: Int, _ body: (inout Element) -> R) -> R {
+        index == 0 ? body(&head!) : index == 1 ? body(&second!) : body(&rest[index - 2]!)
+    }
+
+    /// As for any collection, but without copying the list or its elements.
     @inlinable @inline(__always) public func firstIndex(where matches: (Element) -> Bool) -> Int? {
-        for index in 0..<count where matches(self[index]) { return index }
-        return nil
+        guard let head else { return nil }
+        if matches(head) { return 0 }
+        guard let second else { return nil }
+        if matches(second) { return 1 }
+        return rest.withUnsafeBufferPointer { rest in
+            for index in rest.indices { if let element = rest[index], matches(element) { return index + 2 } }
+            return nil
+        }
     }
 
     /// As for any collection, but without copying the list into an iterator.

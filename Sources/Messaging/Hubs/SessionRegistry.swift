@@ -37,26 +37,7 @@ final class SessionRegistry {
         var isOpen = false
         /// The connection is closed, but the session has not left all its rooms yet.
         var isClosing = false
-        private(set) var subscriptions = ShortList<Subscription>()
-
-        @inline(__always) func search(_ room: HubRoomID) -> Int? {
-            // The latest subscription is the most likely to be asked for.
-            for row in subscriptions.indices.reversed() where subscriptions[row].room == room { return row }
-            return nil
-        }
-
-        subscript(_ row: Int) -> Subscription {
-            @inline(__always) get { subscriptions[row] }
-            @inline(__always) _modify { yield &subscriptions[row] }
-        }
-
-        mutating func add(_ subscription: consuming Subscription) { subscriptions.append(subscription) }
-
-        /// The last subscription takes the place of the removed one.
-        mutating func remove(at row: Int) {
-            let last = subscriptions.remove(at: subscriptions.count - 1)
-            if row < subscriptions.count { subscriptions[row] = last }
-        }
+        var subscriptions = ShortList<Subscription>()
     }
 
     struct Subscription {
@@ -101,6 +82,7 @@ final class SessionRegistry {
             (self.mode, self.liveRow) = (mode, liveRow)
         }
 
+        var hasWindow: Bool { $window != nil }
         var ackWindow: UInt32? { $window??.size }
         var consumer: NamedConsumer? { $window??.consumer }
         /// Always 0 without a window, like `settled`.
@@ -235,11 +217,12 @@ final class SessionRegistry {
 
     func session(_ slot: UInt32) -> SessionID { SessionID(slot: slot, generation: sessions[Int(slot)].generation) }
 
-    func subscriptionCount(of slot: UInt32) -> Int { sessions[Int(slot)].subscriptions.count }
+    /// Not inlined, because callers would copy the session.
+    @inline(never) func subscriptionCount(of slot: UInt32) -> Int { sessions[Int(slot)].subscriptions.count }
 
     /// Returns the index of the session's subscription to the room.
     func row(_ slot: UInt32, _ room: HubRoomID) -> Int? {
-        subscriptionCount(of: slot) > Self.searchMax ? indexes[slot]?[room] : sessions[Int(slot)].search(room)
+        subscriptionCount(of: slot) > Self.searchMax ? indexes[slot]?[room] : sessions[Int(slot)].subscriptions.firstIndex { $0.room == room }
     }
 
     /// Returns nil if the session is closed or has left the room.
@@ -247,7 +230,7 @@ final class SessionRegistry {
 
     /// Also returns nil if the subscription with this serial number has been replaced.
     func row(of session: SessionID, in room: HubRoomID, serial: UInt32) -> Int? {
-        guard let row = row(of: session, in: room), self[session.slot, row].serial == serial else { return nil }
+        guard let row = row(of: session, in: room), read(session.slot, row, { $0.serial }) == serial else { return nil }
         return row
     }
 
@@ -262,8 +245,18 @@ final class SessionRegistry {
     }
 
     subscript(_ slot: UInt32, _ row: Int) -> Subscription {
-        @inline(__always) get { sessions[Int(slot)][row] }
-        @inline(__always) _modify { yield &sessions[Int(slot)][row] }
+        @inline(__always) get { sessions[Int(slot)].subscriptions[row] }
+        @inline(__always) _modify { yield &sessions[Int(slot)].subscriptions[row] }
+    }
+
+    /// Unlike the subscript, this does not copy the subscription.
+    @inline(__always) func read<R>(_ slot: UInt32, _ row: Int, _ body: (Subscription) -> R) -> R {
+        sessions[Int(slot)].subscriptions.read(row, body)
+    }
+
+    /// Unlike the subscript, this does not move the subscription. `body` must not use the registry.
+    @inline(__always) func change(_ slot: UInt32, _ row: Int, _ body: (inout Subscription) -> Void) {
+        sessions[Int(slot)].subscriptions.change(row, body)
     }
 
     // MARK: Rooms
@@ -319,9 +312,10 @@ final class SessionRegistry {
     // MARK: Pending subscriptions
 
     /// Lets a subscription wait for the room's live position, or for the next tick.
-    func wait(_ request: PendingSubscribe) {
-        rooms[Int(request.room)].waiting.append(request)
-        scheduleTick(request.room)
+    func wait(_ request: consuming PendingSubscribe) {
+        let room = request.room
+        rooms[Int(room)].waiting.append(request)
+        scheduleTick(room)
     }
 
     func hasOverdueWaiter(in room: HubRoomID, at now: Instant) -> Bool {
@@ -357,7 +351,7 @@ final class SessionRegistry {
         precondition(row(slot, subscription.room) == nil, "the session is already subscribed")
         rooms[Int(subscription.room)].subscribers += 1
         let last = subscriptionCount(of: slot)
-        sessions[Int(slot)].add(subscription)
+        sessions[Int(slot)].subscriptions.append(subscription)
         if last >= Self.searchMax { for row in (last == Self.searchMax ? 0 : last)...last { addToIndex(slot, row) } }
         return last
     }
@@ -368,8 +362,10 @@ final class SessionRegistry {
     }
 
     private func removeSubscription(_ slot: UInt32, _ row: Int, to room: HubRoomID) {
-        sessions[Int(slot)].remove(at: row)
-        let count = subscriptionCount(of: slot)
+        // The last subscription takes the place of the removed one.
+        let count = subscriptionCount(of: slot) - 1
+        let last = sessions[Int(slot)].subscriptions.remove(at: count)
+        if row < count { self[slot, row] = last }
         if count > Self.searchMax {
             indexes[slot]?[room] = nil
             if row < count { addToIndex(slot, row) }
@@ -384,16 +380,15 @@ final class SessionRegistry {
 
     /// Replaces a subscription with another one to the same room.
     func replace(_ slot: UInt32, _ row: Int, by subscription: Subscription) {
-        precondition(sessions[Int(slot)][row].room == subscription.room, "the replacement is for another room")
+        precondition(self[slot, row].room == subscription.room, "the replacement is for another room")
         dropPending(slot, in: subscription.room)
         detach(slot, row)
-        sessions[Int(slot)][row] = subscription
+        self[slot, row] = subscription
     }
 
     /// Returns true if this was the room's last subscription. The room's slot is then free.
     func unsubscribe(_ slot: UInt32, _ row: Int) -> Bool {
-        let id = self[slot, row].room
-        detach(slot, row)
+        let id = detach(slot, row)
         removeSubscription(slot, row, to: id)
         dropPending(slot, in: id)
         let room = self[id]
@@ -411,38 +406,39 @@ final class SessionRegistry {
     func makeLive(_ slot: UInt32, _ row: Int) {
         assert(!hasPendingBroadcast(in: self[slot, row].room), "the session would receive an earlier message")
         assert(self[slot, row].ackWindow == nil, "broadcasts would bypass the acknowledgement window")
-        detach(slot, row)
-        let room = self[self[slot, row].room]
-        self[slot, row].place(.live, liveRow: Int32(room.live.count))
+        let room = self[detach(slot, row)]
+        let liveRow = Int32(room.live.count)
+        change(slot, row) { $0.place(.live, liveRow: liveRow) }
         room.live.append(slot)
     }
 
     func makeBehind(_ slot: UInt32, _ row: Int) {
-        detach(slot, row)
-        let id = self[slot, row].room
-        self[slot, row].place(.behind)
+        let id = detach(slot, row)
+        change(slot, row) { $0.place(.behind) }
         self[id].behind.append(slot)
         assert(self[id].startedCount <= self[id].subscribers, "a subscription is in at most one list")
         scheduleTick(id)
     }
 
-    /// Removes the subscription from the list that it is in. The caller then places, replaces or removes it.
-    private func detach(_ slot: UInt32, _ row: Int) {
-        let subscription = self[slot, row]
-        let (id, mode, hole) = (subscription.room, subscription.mode, subscription.liveRow)
+    /// Removes the subscription from the list that it is in, and returns its room. The caller then places, replaces or
+    /// removes it.
+    @discardableResult
+    private func detach(_ slot: UInt32, _ row: Int) -> HubRoomID {
+        let (id, mode, hole) = read(slot, row) { ($0.room, $0.mode, $0.liveRow) }
         switch mode {
-        case .starting: return
+        case .starting: break
         case .live:
             let room = self[id]
             precondition(room.live[Int(hole)] == slot, "the live list and the session disagree")
             let moved = room.live.removeLast()
-            guard moved != slot else { return }
+            guard moved != slot else { break }
             room.live[Int(hole)] = moved
             guard let other = self.row(moved, id) else { preconditionFailure("not subscribed") }
-            self[moved, other].liveRow = hole
+            change(moved, other) { $0.liveRow = hole }
         case .behind:
             assert(self[id].behind.contains(slot), "a subscription that is behind is in its room's list")
             self[id].behind.removeAll { $0 == slot }
         }
+        return id
     }
 }

@@ -14,6 +14,10 @@ import Testing
             } else if value % 17 == 0 {
                 list.removeAll { $0 % 2 == index % 2 }
                 array.removeAll { $0 % 2 == index % 2 }
+            } else if value % 5 == 0 {
+                list.change(index) { $0 += 1000 }
+                array[index] += 1000
+                #expect(list.read(index) { $0 } == array[index])
             } else if value % 3 == 0 {
                 list[index] = value
                 array[index] = value

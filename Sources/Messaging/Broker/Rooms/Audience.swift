@@ -70,17 +70,10 @@ final class Audience {
 
     func register(_ node: NodeID, in room: RoomName, subscribers: UInt32, onlyListens: Bool = false) {
         let listeners = Listeners(node: node, subscribers: subscribers, onlyListens: onlyListens)
-        guard let index = rooms.index(forKey: room) else {
-            var rows = ShortList<Listeners>()
-            rows.append(listeners)
-            rooms.updateValue(rows, forKey: room.compacted())
-            return
+        func place(in rows: inout ShortList<Listeners>) {
+            if let row = rows.firstIndex(where: { $0.node == node }) { rows[row] = listeners } else { rows.append(listeners) }
         }
-        if let row = rooms.values[index].firstIndex(where: { $0.node == node }) {
-            rooms.values[index][row] = listeners
-        } else {
-            rooms.values[index].append(listeners)
-        }
+        place(in: &rooms[room.compacted(), default: ShortList()])
     }
 
     /// Ignores rooms that the node has not registered. Otherwise a count that arrives after the node has left the room

@@ -6,7 +6,7 @@ import Rooms
 /// run in steps, within the shard's `WorkBudget`.
 final class RoomCleaner {
     /// `unowned` is safe: `RoomOwner` holds this cleaner, and a step that waits for the budget holds the `RoomOwner`.
-    private unowned let owner: RoomOwner
+    private unowned(unsafe) let owner: RoomOwner
     private let context: ShardContext
     private var deletions = RoomDeletions()
     private let expiring = PacedTask(.cleanup)

@@ -32,9 +32,9 @@ final class Departures {
     }
 
     private func remove(_ slot: UInt32, row: Int) {
-        let room = registry[slot, row].room
+        let (room, hasWindow) = registry.read(slot, row) { ($0.room, $0.hasWindow) }
         presence.leave(slot, room: room)
-        if registry[slot, row].consumer != nil {
+        if hasWindow, registry[slot, row].consumer != nil {
             // The consumer may continue on another node at once.
             let (partition, name) = (registry[room].partition, registry[room].name)
             router.send(.saveCursors(hub: context.settings.shard, partition, name, token: 0), to: partition)

@@ -96,7 +96,7 @@ final class StartPositions {
 
     func find(for request: PendingSubscribe, row: Int) {
         precondition(registry[request.room].isLive, "the room's live position must be known")
-        if registry[request.session.slot, row].consumer == nil {
+        if request.options.ackWindow == nil || registry[request.session.slot, row].consumer == nil {
             chooseStart(for: request, row: row, cursor: nil)
         } else {
             send(.lookUpCursor, for: request, row: row)
@@ -193,47 +193,63 @@ final class StartPositions {
     /// Replies to the client and starts delivery, unless a cursor has to be stored first.
     private func finish(_ request: PendingSubscribe, row: Int, at start: Start) {
         let (slot, room) = (request.session.slot, registry[request.room])
-        let (consumer, window) = (registry[slot, row].consumer, registry[slot, row].ackWindow)
-        if consumer != nil, let refusal = context.writeRefusal { return departures.refuse(request, with: refusal) }
-        guard start.hasCursor || consumer == nil else { return storeCursor(for: request, row: row, at: start) }
-        var publications = start.publications
-        if let window, publications.count > Int(window) { publications.removeLast(publications.count - Int(window)) }
-        var next = (publications.last?.offset ?? start.offset) + 1
-        let failedAttempts = consumer?.details.failures.count(at: start.offset + 1) ?? 0
-        if failedAttempts >= request.options.maxAttempts {
-            consumer?.exhaustedOffset = start.offset + 1
-            publications = []
-            next = start.offset + 2
-        }
         assert(start.acknowledged <= start.offset, "nothing after the start is acknowledged")
-        context.renewals.remove(request.session, in: room.name)
-        registry[slot, row].next = next
-        if let head = start.foldedHead { registry[slot, row].folding = Folding(next: next, head: head) }
-        if window != nil {
-            registry[slot, row].settled = start.offset
-            registry[slot, row].acknowledged = start.acknowledged
-        }
         var result = SubscribeResult(
             room: request.room,
             isStored: true,
             epoch: room.epoch,
             offset: start.offset,
-            publications: publications,
+            publications: start.publications,
             // Stock SDKs ignore a gap notice, but report a failed recovery.
             wasRecovering: start.wasRecovering || start.gap != nil,
-            recovered: start.wantsLatest ? !publications.isEmpty : start.wasRecovering && start.gap == nil,
             gap: start.gap
         )
-        result.failedAttempts = failedAttempts
-        context.emit(.subscribed(request.token, room.name, .success(result)))
+        var next = (result.publications.last?.offset ?? start.offset) + 1
+        let hasWindow = request.options.ackWindow != nil
+        if hasWindow {
+            guard let first = openWindow(for: request, row: row, at: start, &result) else { return }
+            next = first
+        }
+        result.recovered = start.wantsLatest ? !result.publications.isEmpty : start.wasRecovering && start.gap == nil
+        context.renewals.remove(request.session, in: room.name)
+        let folding = start.foldedHead.map { Folding(next: next, head: $0) }
+        registry.change(slot, row) { ($0.next, $0.folding) = (next, folding ?? $0.folding) }
+        context.emit(.subscribed(request.token, room.name, .success(consume result)))
         if start.gap != nil { context.countGap() }
-        let isFolding = registry[slot, row].folding == .pending
-        if next == room.next, window == nil, !isFolding, !registry.hasPendingBroadcast(in: request.room) {
+        let isFolding = registry.read(slot, row) { $0.folding } == .pending
+        if next == room.next, !hasWindow, !isFolding, !registry.hasPendingBroadcast(in: request.room) {
             registry.makeLive(slot, row)
         } else {
             registry.makeBehind(slot, row)
             catchUp.advance(slot, row: row)
         }
+    }
+
+    /// Fits the first messages of a subscriber that acknowledges into its window, and returns the next offset to
+    /// deliver. Nil if the subscriber is refused, or its cursor has to be stored first.
+    private func openWindow(for request: PendingSubscribe, row: Int, at start: Start, _ result: inout SubscribeResult)
+        -> UInt64?
+    {
+        let slot = request.session.slot
+        let (consumer, window) = (registry[slot, row].consumer, Int(registry[slot, row].ackWindow ?? .max))
+        if consumer != nil, let refusal = context.writeRefusal {
+            departures.refuse(request, with: refusal)
+            return nil
+        }
+        guard start.hasCursor || consumer == nil else {
+            storeCursor(for: request, row: row, at: start)
+            return nil
+        }
+        registry[slot, row].settled = start.offset
+        registry[slot, row].acknowledged = start.acknowledged
+        result.publications.removeLast(max(0, result.publications.count - window))
+        result.failedAttempts = consumer?.details.failures.count(at: start.offset + 1) ?? 0
+        guard result.failedAttempts >= request.options.maxAttempts else {
+            return (result.publications.last?.offset ?? start.offset) + 1
+        }
+        consumer?.exhaustedOffset = start.offset + 1
+        result.publications = []
+        return start.offset + 2
     }
 
     // MARK: Reads

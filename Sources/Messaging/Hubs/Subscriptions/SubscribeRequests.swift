@@ -8,7 +8,7 @@ final class PendingSubscribe {
     let room: HubRoomID
     fileprivate(set) var options: SubscribeOptions
 
-    init(token: RequestToken, room: HubRoomID, options: SubscribeOptions) {
+    @inline(__always) init(token: RequestToken, room: HubRoomID, options: SubscribeOptions) {
         self.token = token
         self.room = room
         self.options = options
@@ -59,7 +59,7 @@ final class SubscribeRequests {
         guard let room = add(token, to: name, options), let row = registry.row(of: token.session, in: room) else {
             return nil
         }
-        return registry[token.session.slot, row].mode == .starting ? room : nil
+        return registry.read(token.session.slot, row) { $0.mode } == .starting ? room : nil
     }
 
     /// Returns nil if a limit keeps the session out of the room.
@@ -196,7 +196,7 @@ final class SubscribeRequests {
 
     func startWaiting(in room: HubRoomID) {
         let waiting = registry.takeWaiting(in: room)
-        for index in waiting.indices { start(waiting[index]) }
+        for index in waiting.indices { waiting.read(index, start) }
     }
 
     /// Starts the subscription that the owner has counted. Returns false if none was waiting for this confirmation.
