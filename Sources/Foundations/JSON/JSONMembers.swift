@@ -3,16 +3,23 @@ import Primitives
 /// The members of a JSON object by name. An object with duplicate names is refused, because two parsers could disagree
 /// on which of them counts.
 package struct JSONMembers {
-    /// A string that is found faster. Most lookups are for claims that a token does not have.
+    /// A string that is found faster.
     private struct Name: Hashable {
         private let digest: Int
         let text: String
+        /// One bit for an ASCII name, by its length and first letter. All bits for others.
+        let mark: UInt64
 
         init(_ text: consuming String) {
             // Other strings can be equal in different encodings.
             let quick = text.withUTF8 { $0.allSatisfy { $0 < 0x80 } ? QuickHash.key(.init($0), seed: 0) : nil }
             digest = quick ?? text.hashValue
+            mark = quick == nil ? .max : Name.mark(of: text)
             self.text = text
+        }
+
+        @inline(__always) static func mark(of text: String) -> UInt64 {
+            1 &<< UInt64(truncatingIfNeeded: text.utf8.count &* 11 &+ Int(text.utf8.first ?? 0))
         }
 
         func _rawHashValue(seed: Int) -> Int { QuickHash.key(UInt64(truncatingIfNeeded: digest), seed: seed) }
@@ -20,6 +27,8 @@ package struct JSONMembers {
 
     private let bytes: [UInt8]
     private let values: [Name: JSONValue]
+    /// The marks of all names. They answer most lookups, which are for claims that a token does not have.
+    private let marks: UInt64
     private let ignoresCase: Bool
 
     /// - Parameter ignoresCase: also finds `expire_at` as `Expire_At` or `expireAt`, here and in nested objects. Not
@@ -32,6 +41,7 @@ package struct JSONMembers {
         values = try bytes.withUnsafeBytes { raw -> Result<[Name: JSONValue], JSONError> in
             do throws(JSONError) { return .success(try JSONMembers.read(raw)) } catch { return .failure(error) }
         }.get()
+        marks = values.keys.reduce(0) { $0 | $1.mark }
     }
 
     private static func read(_ raw: UnsafeRawBufferPointer) throws(JSONError) -> [Name: JSONValue] {
@@ -49,7 +59,7 @@ package struct JSONMembers {
     }
 
     private subscript(name: String) -> JSONValue? {
-        if let value = values[Name(name)] { return value }
+        if marks & Name.mark(of: name) != 0, let value = values[Name(name)] { return value }
         guard ignoresCase else { return nil }
         func letters(_ name: String) -> String { name.lowercased().filter { $0 != "_" } }
         let wanted = letters(name)
