@@ -379,8 +379,9 @@ package final class RESPEdge: @unchecked Sendable {
         case .keysChanged(let changes, let author): keysChanged(changes, by: author)
         case .received(let token, let result): connection(of: token.session)?.published(token.command, result)
         case .subscribed(let token, let room, let result):
-            if case .success(let subscription) = result { note(subscription.room, room) }
-            guard let connection = connection(of: token.session) else { return }
+            let connection = connection(of: token.session)
+            if case .success(let subscription) = result { note(subscription.room, room, isJoined: connection != nil) }
+            guard let connection else { return }
             connection.subscribed(token.command, room, result)
             // Only a renewed subscription has publications: those since the previous one ended.
             guard case .success(let subscription) = result else { return }

@@ -115,10 +115,13 @@ struct PushMessage {
 
 extension RESPEdge {
     /// Stores the name of a room that a connection has joined, by the number that the broker gave it.
-    func note(_ room: HubRoomID, _ name: RoomName) {
+    ///
+    /// - Parameter isJoined: false if a web client has joined it. An outdated name is then only removed.
+    func note(_ room: HubRoomID, _ name: RoomName, isJoined: Bool) {
+        guard isJoined || Int(room) < channels.count else { return }
         while channels.count <= Int(room) { channels.append(nil) }
         if let known = channels[Int(room)], known.room == name { return }
-        channels[Int(room)] = channel(name)
+        channels[Int(room)] = isJoined ? channel(name) : nil
     }
 
     func room(_ kind: RESPNode.ChannelKind, _ name: [UInt8]) -> RoomName {
