@@ -222,7 +222,8 @@ final class SessionRegistry {
 
     /// Returns the index of the session's subscription to the room.
     func row(_ slot: UInt32, _ room: HubRoomID) -> Int? {
-        subscriptionCount(of: slot) > Self.searchMax ? indexes[slot]?[room] : sessions[Int(slot)].subscriptions.firstIndex { $0.room == room }
+        subscriptionCount(of: slot) > Self.searchMax
+            ? indexes[slot]?[room] : sessions[Int(slot)].subscriptions.firstIndex { $0.room == room }
     }
 
     /// Returns nil if the session is closed or has left the room.

@@ -164,10 +164,10 @@ extension ClientSession {
             set { terms.tokenDeadline = newValue }
         }
 
-        /// Adopts the storage of `shared`, so that the members of a room need only one copy of its name.
+        /// Adopts the storage of the broker's name, so that the members of a room need only one copy of it.
         mutating func enter(_ room: HubRoomID, named shared: RoomName) {
             (number, flags[.isPending]) = (UInt64(truncatingIfNeeded: room), false)
-            if shared == name { nameBytes = Array(shared.bytes) }
+            nameBytes = Array(shared.bytes)
         }
 
         /// A map subscription to a room's members. The edge serves it, and the broker does not know about it.
@@ -183,13 +183,11 @@ extension ClientSession {
     private static let fewMemberships = 32
 
     final func row(of name: RoomName) -> Int? {
-        let count = memberships.count
-        guard count <= ClientSession.fewMemberships else { return extras.rows?[name].map { Int($0) } }
+        guard memberships.count <= ClientSession.fewMemberships else { return extras.rows?[name].map { Int($0) } }
         let fingerprint = Membership.fingerprint(of: name)
-        for row in 0..<count where memberships[row].fingerprint == fingerprint {
-            if memberships[row].name == name { return row }
-        }
-        return nil
+        // The first search calls nothing, and so copies nothing.
+        guard let first = memberships.firstIndex(where: { $0.fingerprint == fingerprint }) else { return nil }
+        return memberships.read(first, { $0.name }) == name ? first : memberships.firstIndex { $0.name == name }
     }
 
     /// The membership in a room, if the session has one.
@@ -270,8 +268,8 @@ extension ClientSession {
 
     /// The broker has answered the subscribe to a room. Returns false if it is no longer wanted.
     final func settle(_ number: UInt64, _ name: RoomName) -> Bool {
-        guard let row = row(of: name), memberships[row].pending == number else { return false }
-        memberships[row].pending = nil
+        guard let row = row(of: name), memberships.read(row, { $0.pending }) == number else { return false }
+        memberships.change(row) { $0.pending = nil }
         return true
     }
 

@@ -17,12 +17,10 @@ extension ClientSession {
 
     /// Reports the disconnect and cleans up after the client.
     final func reportDeparture(code: UInt16, reason: String) {
-        var hasRows = false
-        for row in 0..<memberships.count {
-            if memberships[row].followsMembers { stopFollowing(memberships[row]) }
-            if memberships[row].stay.contains(.keyed) { hasRows = true }
+        if memberships.contains(where: { $0.followsMembers }) {
+            for membership in memberships { stopFollowing(membership) }
         }
-        guard isReported || hasRows else { return }
+        guard isReported || memberships.contains(where: { $0.stay.contains(.keyed) }) else { return }
         edge.broker.perform(.departures) { [self, memberships] _ in
             for membership in memberships { endStay(membership, "disconnected") }
             if isReported {
@@ -37,8 +35,8 @@ extension ClientSession {
     private static let reportCost = 8
 
     final func arrive(in row: Int) {
-        guard memberships[row].stay == .none else { return }
-        memberships[row].stay = .arrived
+        guard memberships.read(row, { $0.stay }) == .none else { return }
+        memberships.change(row) { $0.stay = .arrived }
         if isReported { updateLifecycleReport(row) }
     }
 

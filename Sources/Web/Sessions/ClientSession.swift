@@ -75,13 +75,12 @@ class ClientSession: SessionDefaults {
     private final var tracer: DeliveryTracer? { edge.diagnostics.deliveries }
 
     /// Adopts the claims of a verified token.
-    final func authenticate(_ claims: TokenClaims) {
-        var claims = claims
+    final func authenticate(_ claims: consuming TokenClaims) {
         if claims.meta.isEmpty, claims.user == identity.user { claims.meta = identity.meta }
-        let address = identity.address
+        let (address, end) = (identity.address, claims.end)
         identity = Identity(claims)
         identity.address = address
-        extras.tokenDeadline = expiry.schedule(claims.end)
+        extras.tokenDeadline = expiry.schedule(end)
     }
 
     /// Adopts a name that a backend has signed for a guest.
@@ -96,7 +95,9 @@ class ClientSession: SessionDefaults {
     /// Discards the client's data for this room, which is only sent once.
     final func dataWasSent(of room: RoomName, inMembership: Bool = true) {
         identity.forgetData(of: room)
-        if inMembership, let row = row(of: room), memberships[row].hasData { memberships[row].details.data = [] }
+        if inMembership, let row = row(of: room), memberships.read(row, { $0.hasData }) {
+            memberships[row].details.data = []
+        }
     }
 
     // MARK: Inbound
@@ -142,27 +143,34 @@ class ClientSession: SessionDefaults {
 
     // MARK: Rooms
 
-    /// Subscribes to a room at the broker, if the gate admits that. A subscription above a limit fails as if the broker
-    /// had refused it.
+    /// Subscribes to a room at the broker, for a client that the gate has screened.
     final func join(_ membership: Membership, _ options: SubscribeOptions) {
+        var options = options
+        do {
+            try tryToJoin(membership, &options)
+        } catch {
+            // The client's credentials have changed since it was screened.
+            add(membership)
+            close(error.disconnect ?? .insufficientState)
+        }
+    }
+
+    /// Subscribes to a room at the broker, if the gate admits that. A subscription above a limit fails as if the broker
+    /// had refused it. Any other refusal is thrown, and changes nothing.
+    final func tryToJoin(_ membership: Membership, _ options: inout SubscribeOptions) throws(RoomRefusal) {
         guard !hasEnded else { return }
         let (name, number) = (membership.name, membership.pending ?? 0)
         let pass: RoomPass
         do throws(RoomRefusal) {
-            defer { add(membership) }
-            pass = try gate.admit(
-                .subscribe(connection),
-                in: name,
-                grant: membership.grant,
-                adding: membership.isServerSide ? .given : .chosen
-            )
+            let kind: SessionGate.RoomKind = membership.isServerSide ? .given : .chosen
+            pass = try gate.admit(.subscribe(connection), in: name, grant: membership.grant, adding: kind)
         } catch {
-            // Any other refusal means that the client's credentials have changed since it was screened.
-            guard let limit = error.limit else { return close(error.disconnect ?? .insufficientState) }
+            guard let limit = error.limit else { throw error }
+            add(membership)
             dialect?.joined(number, name, .failure(limit))
             return
         }
-        var options = options
+        add(membership)
         if membership.map != .keys {
             options.apply(edge.namespaces[membership.namespace].recovery, recoversCache: membership.recoversCache)
         }
@@ -175,7 +183,7 @@ class ClientSession: SessionDefaults {
     final func enter(_ name: RoomName, _ success: Hubs.SubscribeResult) -> Membership? {
         guard let row = row(of: name) else { return nil }
         edge.dispatcher.register(success.room, name: name, epoch: success.epoch, isStored: success.isStored)
-        memberships[row].enter(success.room, named: edge.broker.roomName(of: success.room))
+        memberships.change(row) { $0.enter(success.room, named: name) }
         index(row)
         edge.metrics.replayed += UInt64(success.publications.count)
         if success.wasRecovering {
@@ -186,10 +194,11 @@ class ClientSession: SessionDefaults {
                 edge.diagnostics.notRecovered(name, for: self)
             }
         }
-        heartbeat.joined(namespace: memberships[row].namespace)
-        entered(memberships[row], success)
         arrive(in: row)
-        return memberships[row]
+        let membership = memberships[row]
+        heartbeat.joined(namespace: membership.namespace)
+        entered(membership, success)
+        return membership
     }
 
     final func deliver(_ publications: ArraySlice<Publication>, room: HubRoomID) {

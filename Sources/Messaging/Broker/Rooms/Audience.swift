@@ -71,7 +71,11 @@ final class Audience {
     func register(_ node: NodeID, in room: RoomName, subscribers: UInt32, onlyListens: Bool = false) {
         let listeners = Listeners(node: node, subscribers: subscribers, onlyListens: onlyListens)
         func place(in rows: inout ShortList<Listeners>) {
-            if let row = rows.firstIndex(where: { $0.node == node }) { rows[row] = listeners } else { rows.append(listeners) }
+            if let row = rows.firstIndex(where: { $0.node == node }) {
+                rows[row] = listeners
+            } else {
+                rows.append(listeners)
+            }
         }
         place(in: &rooms[room.compacted(), default: ShortList()])
     }

@@ -44,11 +44,15 @@ struct SubscribeCommands: CommandHandler {
         }
         guard request.map.kind == .none else { return session.maps.step(id, request, token: token) }
         guard token == nil else { return subscribe(id, request, grant: token) }
-        guard session.gate.mayAskHook else {
+        if session.gate.mayAskHook { return askHook(id, request) }
+        // A client that is refused must keep its filters and its server-side subscription.
+        if request.filter != nil || session.hasUsedFilters || session.row(of: room) != nil {
             do { try session.gate.screenSubscription(to: room) } catch { return reply(id, error.error) }
             return subscribe(id, request, grant: nil)
         }
-        askHook(id, request)
+        var options = options(for: request)
+        let membership = membership(id, request, grant: nil, &options)
+        do { try session.tryToJoin(membership, &options) } catch { reply(id, error.error) }
     }
 
     /// Not inlined, or every subscribe would copy its request for the closure.
@@ -86,9 +90,7 @@ struct SubscribeCommands: CommandHandler {
     /// Subscribes a client that may read the room.
     func subscribe(_ id: UInt32, _ request: SubscribeRequest, grant: RoomGrant?) {
         let name = RoomName(request.channel)
-        var options = SubscribeOptions(request)
-        options.timeout = .brief
-        if request.isFolded { options.fold() }
+        var options = options(for: request)
         var stay = ClientSession.Membership.Stay.none
         if let row = session.row(of: name) {
             guard session.memberships[row].isServerSide else { return reply(id, .alreadySubscribed) }
@@ -101,12 +103,31 @@ struct SubscribeCommands: CommandHandler {
         } else if session.hasUsedFilters {
             session.filters.prepare(nil, in: name, &options)
         }
-        var membership = session.membership(name, for: UInt64(id), isServerSide: false)
+        var membership = membership(id, request, grant: grant, &options)
         membership.stay = stay
+        session.join(membership, options)
+    }
+
+    private func options(for request: SubscribeRequest) -> SubscribeOptions {
+        var options = SubscribeOptions(request)
+        options.timeout = .brief
+        if request.isFolded { options.fold() }
+        return options
+    }
+
+    private func membership(
+        _ id: UInt32,
+        _ request: SubscribeRequest,
+        grant: RoomGrant?,
+        _ options: inout SubscribeOptions
+    )
+        -> ClientSession.Membership
+    {
+        var membership = session.membership(RoomName(request.channel), for: UInt64(id), isServerSide: false)
         session.admit(&membership, by: grant)
         membership.map = request.map.kind
         apply(request, to: &membership, &options)
-        session.join(membership, options)
+        return membership
     }
 
     /// Subscribes the client to a room that the server has chosen.
@@ -208,6 +229,7 @@ struct SubscribeCommands: CommandHandler {
     }
 
     /// Returns the protocol's result, and the publications that follow it.
+    @inline(__always)
     func describe(
         _ success: Hubs.SubscribeResult,
         to membership: ClientSession.Membership

@@ -5,7 +5,7 @@ import Rooms
 
 extension SubscribeOptions {
     /// Takes the start position from a subscribe request.
-    init(_ request: SubscribeRequest) {
+    init(_ request: borrowing SubscribeRequest) {
         self.init()
         guard request.recover || request.map.kind == .keys else { return }
         switch request.position.epoch {
