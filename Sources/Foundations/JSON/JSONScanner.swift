@@ -95,7 +95,10 @@ package struct JSONScanner {
     }
 
     /// Returns the name of the next member, or nil at the end of the object. The caller must then read the value.
-    package mutating func nextMember() throws(JSONError) -> JSONValue? {
+    @inline(never) package mutating func nextMember() throws(JSONError) -> JSONValue? { try readMemberName() }
+
+    /// The same, inlined into `MemberNames`.
+    @_transparent mutating func readMemberName() throws(JSONError) -> JSONValue? {
         guard try advance(closing: UInt8(ascii: "}")) else { return nil }
         var tokens = JSONTokens(base, at: position)
         let range = try tokens.name(tokens.peek())
@@ -108,7 +111,7 @@ package struct JSONScanner {
         try advance(closing: UInt8(ascii: "]"))
     }
 
-    @inline(__always) private mutating func advance(closing: UInt8) throws(JSONError) -> Bool {
+    @_transparent private mutating func advance(closing: UInt8) throws(JSONError) -> Bool {
         let byte = try peek()
         if byte == closing {
             position &+= 1

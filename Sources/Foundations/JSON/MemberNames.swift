@@ -21,7 +21,7 @@ package struct MemberNames {
 
     /// Returns nil at the end of the object. Otherwise the caller must read the value.
     @inline(never) package mutating func next(_ scanner: inout JSONScanner) throws(JSONError) -> MemberName? {
-        guard let token = try scanner.nextMember() else { return nil }
+        guard let token = try scanner.readMemberName() else { return nil }
         guard count < limit else { throw JSONError(.tooManyMembers, at: token.range.lowerBound) }
         let name = MemberName(token, scanner, ignoresCase: ignoresCase)
         let bit: UInt64 = 1 &<< UInt64(name.hash &>> 26)

@@ -76,6 +76,15 @@ package struct MessageBody: Equatable, Sendable {
             self.info = info
             self.roomInfo = roomInfo
         }
+
+        var flag: UInt8 { roomInfo.isEmpty ? MessageBody.signed : MessageBody.signedForRoom }
+
+        @inline(never) func encode(into writer: inout ByteWriter) {
+            writer.writeBytes(user)
+            writer.writeBytes(client)
+            writer.writeBytes(info)
+            if !roomInfo.isEmpty { writer.writeBytes(roomInfo) }
+        }
     }
 
     @inline(__always) package init(
@@ -110,31 +119,51 @@ package struct MessageBody: Equatable, Sendable {
     static let removal: UInt8 = 64
     static let changing: UInt8 = 128
 
-    /// Inlined, so that a body which is made only to be encoded retains none of its parts.
-    @inline(__always) package func encode(into writer: inout ByteWriter) {
-        var flags: UInt8 = 0
-        if isJSON { flags |= MessageBody.json }
-        if timeToLive > 0 { flags |= MessageBody.ttl }
-        if !tags.isEmpty { flags |= MessageBody.tagged }
-        if let sender { flags |= sender.roomInfo.isEmpty ? MessageBody.signed : MessageBody.signedForRoom }
-        if key != nil { flags |= isRemoval ? MessageBody.keyed | MessageBody.removal : MessageBody.keyed }
-        if change != nil { flags |= MessageBody.changing }
-        writer.write(origin == nil ? flags : flags | MessageBody.originated)
+    package func encode(into writer: inout ByteWriter) {
+        MessageBody.encode(
+            payload: payload,
+            isJSON: isJSON,
+            timeToLive: timeToLive,
+            tags: tags,
+            sender: sender,
+            key: key,
+            isRemoval: isRemoval,
+            change: change,
+            origin: origin,
+            into: &writer
+        )
+    }
+
+    /// Encodes a body from its parts. Making and releasing a `MessageBody` would cost more than this does.
+    @inline(never) package static func encode(
+        payload: ArraySlice<UInt8>,
+        isJSON: Bool,
+        timeToLive: UInt64,
+        tags: ArraySlice<UInt8>,
+        sender: Sender?,
+        key: [UInt8]? = nil,
+        isRemoval: Bool = false,
+        change: MessageChange? = nil,
+        origin: MessageOrigin?,
+        into writer: inout ByteWriter
+    ) {
+        var flags: UInt8 = sender?.flag ?? 0
+        if isJSON { flags |= json }
+        if timeToLive > 0 { flags |= ttl }
+        if !tags.isEmpty { flags |= tagged }
+        if key != nil { flags |= isRemoval ? keyed | removal : keyed }
+        if change != nil { flags |= changing }
+        writer.write(origin == nil ? flags : flags | originated)
         if timeToLive > 0 { writer.writeVarint(timeToLive) }
         if let key { writer.writeBytes(key) }
         if !tags.isEmpty { writer.writeBytes(tags) }
         if let origin {
             origin.encode(into: &writer)
-            writer.write(flags & MessageBody.originated)
+            writer.write(flags & originated)
         }
-        if let sender {
-            writer.writeBytes(sender.user)
-            writer.writeBytes(sender.client)
-            writer.writeBytes(sender.info)
-            if !sender.roomInfo.isEmpty { writer.writeBytes(sender.roomInfo) }
-        }
-        change?.encode(into: &writer)
-        writer.writeRaw(payload)
+        if flags & originated != 0 { sender?.encode(into: &writer) }
+        if flags & changing != 0 { change?.encode(into: &writer) }
+        payload.withUnsafeBytes { writer.writeRaw($0) }
     }
 
     @inline(never) package func encoded() -> [UInt8] {

@@ -26,10 +26,14 @@ struct PayloadFields {
         return isEmpty ? nil : "data and b64data are both set: choose one"
     }
 
-    /// Call it once all other members are read.
+    /// Call it once all other members are read. The request must have no payload yet.
     @inline(__always) func assign(to request: inout PublishRequest, _ encodedJSON: Base64JSON) {
-        request.isBinary = bytes != nil
-        request.data = bytes ?? json ?? []
-        if let bytes, bytes.withUnsafeBytes(PayloadForm.isJSON) { encodedJSON.apply(to: &request) }
+        guard bytes == nil else { return assignBytes(to: &request, encodedJSON) }
+        if let json { request.data = json }
+    }
+
+    private func assignBytes(to request: inout PublishRequest, _ encodedJSON: Base64JSON) {
+        (request.data, request.isBinary) = (bytes ?? [], true)
+        if request.data.withUnsafeBytes(PayloadForm.isJSON) { encodedJSON.apply(to: &request) }
     }
 }

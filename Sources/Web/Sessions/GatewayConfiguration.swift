@@ -91,9 +91,11 @@ package struct GatewayConfiguration: Sendable {
     /// Logs why clients are refused, if set.
     package var refusalLog: (any ClientRefusalLog)?
     /// Nil: no room is audited.
-    package var audit: (any RoomAudit)?
+    package var audit: (any RoomAudit)? { didSet { isAudited = audit != nil || denials != nil } }
     /// Records denials in all rooms, if set.
-    package var denials: (any DenialAudit)?
+    package var denials: (any DenialAudit)? { didSet { isAudited = audit != nil || denials != nil } }
+    /// One of the two is set. Testing them would copy them.
+    private(set) var isAudited = false
     /// The node's rate limit for new WebSockets, which spreads out a reconnect storm. Nil means unlimited.
     package var upgradeRate: RateLimit?
     /// The room that every client with read access to it is subscribed to. Empty if there is none.

@@ -168,12 +168,19 @@ extension PublishRequest {
     }
 
     private func write(from sender: MessageBody.Sender?, origin: MessageOrigin?, to writer: inout ByteWriter) {
-        var body = MessageBody(payload: data, isJSON: !isBinary, timeToLive: timeToLive, tags: tags, sender: sender)
-        body.origin = origin
-        body.encode(into: &writer)
+        MessageBody.encode(
+            payload: data,
+            isJSON: !isBinary,
+            timeToLive: timeToLive,
+            tags: tags,
+            sender: sender,
+            origin: origin,
+            into: &writer
+        )
     }
 
     var producerStamp: ProducerStamp? {
-        producer.map { ProducerStamp(id: $0.id, epoch: $0.epoch, sequence: $0.sequence) }
+        guard mayHaveOptions, let producer else { return nil }
+        return ProducerStamp(id: producer.id, epoch: producer.epoch, sequence: producer.sequence)
     }
 }

@@ -77,11 +77,13 @@ struct FieldReader {
         if count > limit { isBad = true }
     }
 
-    func slice(_ range: Range<Int>) -> ArraySlice<UInt8> {
-        frame[(origin + range.lowerBound)..<(origin + range.upperBound)]
+    // A call of these two would copy the reader.
+
+    @inline(__always) func slice(_ range: Range<Int>) -> ArraySlice<UInt8> {
+        frame[(origin &+ range.lowerBound)..<(origin &+ range.upperBound)]
     }
 
-    func content(_ value: JSONValue) -> ArraySlice<UInt8> {
+    @inline(__always) func content(_ value: JSONValue) -> ArraySlice<UInt8> {
         value.isEscaped ? scanner.text(value)[...] : slice(value.content)
     }
 
@@ -118,7 +120,7 @@ struct FieldReader {
     }
 
     /// Reads a string of at most `limit` bytes. Null gives an empty one.
-    mutating func text(limit: Int = .max) throws(JSONError) -> ArraySlice<UInt8> {
+    @inline(never) mutating func text(limit: Int = .max) throws(JSONError) -> ArraySlice<UInt8> {
         let value = try scanner.value()
         guard value.kind == .string else {
             if value.kind != .null { isBad = true }
@@ -132,7 +134,7 @@ struct FieldReader {
     /// Reads a room's name: 1 to `limit` bytes without control characters, which could otherwise get into logs and
     /// line-based protocols.
     mutating func channel(limit: Int) throws(JSONError) -> ArraySlice<UInt8> {
-        let name = try text(limit: limit)
+        let name = try text()
         if !FieldReader.isChannel(name, limit: limit) { isBad = true }
         return name
     }

@@ -88,9 +88,11 @@ struct CallList {
         guard let name = try reader.scanner.nextMember(),
             case "publish" = MemberName(name, reader.scanner, ignoresCase: true)
         else { return nil }
+        var request = PublishRequest()
         var fields = PublishFields(limits: limits, isBroadcast: false)
-        try fields.read(&reader)
-        return try reader.scanner.nextMember() == nil ? try? fields.finish() : nil
+        try fields.read(&reader, into: &request)
+        guard try reader.scanner.nextMember() == nil, (try? fields.finish(&request)) != nil else { return nil }
+        return request
     }
 
     private static func command(_ text: ArraySlice<UInt8>, _ limits: ClientProtocolLimits) throws(BodyRefusal)

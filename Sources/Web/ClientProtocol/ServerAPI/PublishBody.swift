@@ -16,11 +16,13 @@ extension ServerAPI {
         _ body: ArraySlice<UInt8>,
         limits: ClientProtocolLimits = ClientProtocolLimits()
     ) throws(BodyRefusal) -> PublishRequest {
+        var request = PublishRequest()
         var fields = PublishFields(limits: limits, isBroadcast: false)
         try readObject(body, limits, example: #"{"channel":"news","data":"hello"}"#) { (reader) throws(JSONError) in
-            try fields.read(&reader)
+            try fields.read(&reader, into: &request)
         }
-        return try fields.finish()
+        try fields.finish(&request)
+        return request
     }
 
     /// Reads the body of a broadcast, which has `channels` in place of `channel`. Returns a publish for each of them.
@@ -28,11 +30,12 @@ extension ServerAPI {
         _ body: ArraySlice<UInt8>,
         limits: ClientProtocolLimits
     ) throws(BodyRefusal) -> [PublishRequest] {
+        var request = PublishRequest()
         var fields = PublishFields(limits: limits, isBroadcast: true)
         try readObject(body, limits, example: #"{"channels":["a","b"],"data":1}"#) { (reader) throws(JSONError) in
-            try fields.read(&reader)
+            try fields.read(&reader, into: &request)
         }
-        var request = try fields.finish()
+        try fields.finish(&request)
         return (fields.channels ?? []).map { channel in
             request.channel = channel
             return request

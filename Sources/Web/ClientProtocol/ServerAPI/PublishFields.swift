@@ -2,6 +2,8 @@ import JSON
 import Primitives
 
 /// The members of a backend's publish or broadcast that is being read.
+///
+/// The caller holds the request that they go into, so that it need not be copied out.
 struct PublishFields {
     /// The fields that `take` supports, and their types, for error messages.
     /// `ttl_ms`, `producer` and those for scheduling are our own.
@@ -29,7 +31,6 @@ struct PublishFields {
     private let isBroadcast: Bool
     // What most publishes lack is optional, because an empty array is not free to release.
     private(set) var channels: [ArraySlice<UInt8>]?
-    private var request = PublishRequest()
     private var payload = PayloadFields()
     private var time: UInt64 = 0
     private var delay: UInt64?
@@ -43,21 +44,30 @@ struct PublishFields {
     }
 
     /// Reads the next object.
-    @inline(never) mutating func read(_ reader: inout FieldReader) throws(JSONError) {
-        try reader.fields { (name, reader) throws(JSONError) in try take(name, &reader) }
+    @inline(never) mutating func read(_ reader: inout FieldReader, into request: inout PublishRequest) throws(JSONError)
+    {
+        try reader.fields { (name, reader) throws(JSONError) in try take(name, &reader, &request) }
     }
 
-    @inline(__always) private mutating func take(_ name: MemberName, _ reader: inout FieldReader) throws(JSONError) {
+    @inline(__always) private mutating func take(
+        _ name: MemberName,
+        _ reader: inout FieldReader,
+        _ request: inout PublishRequest
+    ) throws(JSONError) {
         let start = reader.scanner.position
         switch name {
         case "channel" where !isBroadcast: request.channel = try reader.channel(limit: limits.channel)
         case "data", "b64data": try payload.take(name, &reader)
-        default: try takeOption(name, &reader)
+        default: try takeOption(name, &reader, &request)
         }
         if reader.isBad { noteBadValue(of: name, from: start, &reader) }
     }
 
-    @inline(never) private mutating func takeOption(_ name: MemberName, _ reader: inout FieldReader) throws(JSONError) {
+    @inline(never) private mutating func takeOption(
+        _ name: MemberName,
+        _ reader: inout FieldReader,
+        _ request: inout PublishRequest
+    ) throws(JSONError) {
         switch name {
         case "idempotency_key", "ttl_ms", "tags", "skip_history", "version", "version_epoch":
             try request.member(name, &reader, limits)
@@ -126,19 +136,18 @@ struct PublishFields {
 
     private mutating func note(_ text: String) { if problem == nil { problem = text } }
 
-    /// Returns the request, or throws the first problem.
-    @inline(__always) mutating func finish() throws(BodyRefusal) -> PublishRequest {
+    /// Completes the request, or throws the first problem.
+    @inline(__always) mutating func finish(_ request: inout PublishRequest) throws(BodyRefusal) {
         if request.channel.isEmpty, channels == nil {
             note(isBroadcast ? "channels is missing, or empty" : "channel is missing: the name of the room")
         }
         payload.assign(to: &request, limits.base64JSON)
         if let problem = payload.problem { note(problem) }
-        if time > 0 || delay != nil || scheduleID != nil { finishSchedule() }
+        if time > 0 || delay != nil || scheduleID != nil { finishSchedule(of: &request) }
         if let problem { throw BodyRefusal(isJSON: true, message: problem) }
-        return request
     }
 
-    @inline(never) private mutating func finishSchedule() {
+    @inline(never) private mutating func finishSchedule(of request: inout PublishRequest) {
         guard time > 0 || delay != nil else {
             if scheduleID?.isEmpty == false { note("schedule_id needs publish_at_ms or delay_ms") }
             return

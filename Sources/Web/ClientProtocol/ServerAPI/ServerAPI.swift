@@ -17,7 +17,10 @@ package enum ServerAPI {
     package static let listLimit = 32
 
     /// Appends the body of the response.
-    package static func append(_ result: ServerResult, to out: inout some ByteSink) {
+    package static func append(_ result: ServerResult, to out: inout [UInt8]) { out.write { append(result, to: &$0) } }
+
+    /// Not generic, because other modules would call it unspecialized.
+    package static func append(_ result: ServerResult, to out: inout ByteWriter) {
         if case .pipeline(let outcomes) = result { return append(lines: outcomes, to: &out) }
         MessageWriter.write(.json, to: &out) { answer, out in
             if case .batch = result { return result.write(&answer, &out) }
@@ -26,7 +29,7 @@ package enum ServerAPI {
     }
 
     /// The last line has no line feed, because cent.js would parse the empty string after it.
-    private static func append(lines outcomes: [Result<ServerResult, ClientError>], to out: inout some ByteSink) {
+    private static func append(lines outcomes: [Result<ServerResult, ClientError>], to out: inout ByteWriter) {
         for (index, outcome) in outcomes.enumerated() {
             if index > 0 { out.write(UInt8(0x0A)) }
             switch outcome {
@@ -48,7 +51,7 @@ package enum ServerAPI {
         _ out: inout ByteWriter
     ) {
         switch outcome {
-        case .success(let result): fields.message(name, 0, &out, result.write)
+        case .success(let result): fields.message(name, 0, &out) { result.write(&$0, &$1) }
         case .failure(let error): fields.message("error", 0, &out, error.write)
         }
     }

@@ -35,7 +35,7 @@ package enum ServerMethod: String, CaseIterable, Sendable {
 }
 
 /// What a request to the server API asks for. Its byte slices share the storage of the body. The large
-/// cases are indirect, so that the frequent ones are cheap to pass on.
+/// cases are indirect, so that a publish is cheap to pass on.
 package enum ServerCall: Equatable, Sendable {
     /// A new message, or a change to an earlier one.
     case publish(PublishRequest)
@@ -47,9 +47,9 @@ package enum ServerCall: Equatable, Sendable {
     case pipeline([ServerCall])
     /// A malformed command of a batch or pipeline. The others still run.
     case invalid(ClientError)
-    case history(HistoryRequest)
+    indirect case history(HistoryRequest)
     /// The history of a keyed room.
-    case changes(HistoryRequest)
+    indirect case changes(HistoryRequest)
     case presence(channel: ArraySlice<UInt8>, PageRequest)
     case presenceStats(channel: ArraySlice<UInt8>)
     case historyRemove(channel: ArraySlice<UInt8>)
@@ -83,11 +83,23 @@ package enum ServerCall: Equatable, Sendable {
     }
 
     /// The call is its own only step.
-    @inline(__always) package var isStep: Bool {
+    package var isStep: Bool {
         switch self {
         case .broadcast, .batch, .pipeline, .changes, .report: false
         default: true
         }
+    }
+
+    /// A new message that is not scheduled.
+    @inline(never) package var isImmediatePublish: Bool {
+        guard case .publish(let request) = self else { return false }
+        return !request.mayHaveOptions || request.schedule == nil && request.target == nil
+    }
+
+    /// The size of a publish's data and tags. 0 for any other call.
+    @inline(never) package var messageBytes: Int {
+        guard case .publish(let request) = self else { return 0 }
+        return request.data.count + (request.mayHaveOptions ? request.tags.count : 0)
     }
 
     package var stepCount: Int {

@@ -1,4 +1,5 @@
 import Hubs
+import Primitives
 
 /// Makes calls of the server API through a session at the broker.
 protocol APICaller: AnyObject {
@@ -16,7 +17,7 @@ final class SessionRegistry {
     /// Equal origins share their storage.
     private var commonOrigins: Set<String> = []
     /// HTTP connections and outboxes that call the server API, by the slot of their session at the broker.
-    private var apiCallers: [UInt32: any APICaller] = [:]
+    private var apiCallers: [QuickKey: any APICaller] = [:]
 
     init(context: EdgeContext) {
         self.context = context
@@ -68,18 +69,18 @@ final class SessionRegistry {
     // MARK: Callers of the server API
 
     func apiCaller(of id: SessionID) -> (any APICaller)? {
-        guard let caller = apiCallers[id.slot], caller.session == id else { return nil }
+        guard let caller = apiCallers[QuickKey(UInt64(id.slot))], caller.session == id else { return nil }
         return caller
     }
 
     func openAPISession(for caller: any APICaller) -> SessionID? {
         guard let session = context.broker.openSession() else { return nil }
-        apiCallers[session.slot] = caller
+        apiCallers[QuickKey(UInt64(session.slot))] = caller
         return session
     }
 
     /// Leaves the session open at the broker, for an HTTP connection that is upgraded to a WebSocket.
-    func detachAPICaller(from session: SessionID) { apiCallers[session.slot] = nil }
+    func detachAPICaller(from session: SessionID) { apiCallers[QuickKey(UInt64(session.slot))] = nil }
 
     func closeAPISession(_ session: SessionID) {
         detachAPICaller(from: session)

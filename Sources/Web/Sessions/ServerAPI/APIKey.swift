@@ -6,7 +6,7 @@ struct APIKey {
     /// It came in `Authorization`, where only programs written for Centrifugo send it.
     let isCentrifugo: Bool
 
-    init?(_ head: HTTPRequestHead) {
+    @inline(__always) init?(_ head: borrowing HTTPRequestHead) {
         if let own = head.fields.first("x-api-key"), !own.isEmpty {
             value = own
             isCentrifugo = false

@@ -29,21 +29,27 @@ struct ServerAPIEndpoint {
         guard request.head.isChunked || request.head.contentLength != nil else {
             return request.refuse(.lengthRequired, "Content-Length is missing")
         }
+        guard hasKey || admitsWithoutKey() else { return }
+        if let body = request.readBody(limit: edge.configuration.httpBody, orLater: take) { take(body) }
+    }
+
+    /// Returns false after refusing the request.
+    private func admitsWithoutKey() -> Bool {
         let isKeyless = edge.apiKeys.isEmpty || edge.configuration.admitsKeylessCalls && APIKey(request.head) == nil
-        guard hasKey || isKeyless && request.connection.stream.isFromLoopback else {
+        guard isKeyless, request.connection.stream.isFromLoopback else {
             let reason =
                 isKeyless
                 ? "without auth.api_key the server API answers on loopback only"
                 : "a valid key is needed, in X-API-Key or as Authorization: apikey"
-            return request.refuse(.unauthorized, reason, headers: [("WWW-Authenticate", "apikey")], as: .credentials)
+            request.refuse(.unauthorized, reason, headers: [("WWW-Authenticate", "apikey")], as: .credentials)
+            return false
         }
         // A local load balancer that blocks `/api/` still forwards `/api`, and all its clients appear to come from
         // loopback.
-        guard method != nil || hasKey else {
-            let reason = "/api needs auth.api_key; without it, use /api/publish"
-            return request.refuse(.unauthorized, reason, as: .credentials)
+        if method == nil {
+            request.refuse(.unauthorized, "/api needs auth.api_key; without it, use /api/publish", as: .credentials)
         }
-        if let body = request.readBody(limit: edge.configuration.httpBody, orLater: take) { take(body) }
+        return method != nil
     }
 
     private func take(_ body: ArraySlice<UInt8>) {
@@ -67,30 +73,31 @@ struct ServerAPIEndpoint {
         _ responder: ServerAPIResponder,
         then done: @escaping (ServerCalls.Outcome) -> Void
     ) {
-        let edge = edge
-        let call: ServerCall
         do throws(BodyRefusal) {
-            if method == .publish, request.head.rawQuery != nil, let publish = try binaryPublish(of: body) {
-                call = .publish(publish)
-            } else if let method {
-                call = try ServerAPI.decode(method, body, limits: edge.protocolLimits)
-            } else {
-                call = try ServerAPI.decodeNamed(body, limits: edge.protocolLimits)
-            }
+            let call = try decode(body)
+            guard method == .publish || !responder.refusesInvalidCommand(in: call) else { return }
+            request.call(call, by: identity, then: done)
         } catch {
             // Centrifugo also answers invalid JSON with an HTTP status.
-            return responder.refuseInvalid(error.error, inBody: error.isJSON && responder.wantsErrorsInBody)
+            responder.refuseInvalid(error.error, inBody: error.isJSON && responder.wantsErrorsInBody)
         }
-        // A backend that relies on the status must notice a malformed command, and be able to resend the whole batch.
-        if case .batch(let calls, _) = call, !responder.wantsErrorsInBody {
-            for case .invalid(let error) in calls { return responder.refuseInvalid(error, inBody: false) }
+    }
+
+    private func decode(_ body: ArraySlice<UInt8>) throws(BodyRefusal) -> ServerCall {
+        guard let method else { return try ServerAPI.decodeNamed(body, limits: edge.protocolLimits) }
+        if method == .publish, request.head.rawQuery != nil, let publish = try binaryPublish(of: body) {
+            return .publish(publish)
         }
+        return try ServerAPI.decode(method, body, limits: edge.protocolLimits)
+    }
+
+    private var identity: Identity {
+        let edge = edge
         var identity = Identity(key: key)
-        let isAudited = edge.configuration.audit != nil || edge.configuration.denials != nil
-        if !hasKey || isAudited || edge.namespaces.haveRates || edge.diagnostics.publishes != nil {
+        if !hasKey || edge.configuration.isAudited || edge.namespaces.haveRates || edge.diagnostics.publishes != nil {
             identity.address = request.clientAddress
         }
-        request.call(call, by: identity, then: done)
+        return identity
     }
 
     /// Reads `/api/publish?channel=…`, whose body is the payload itself. Returns nil for any other request.

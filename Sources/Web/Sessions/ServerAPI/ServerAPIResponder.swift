@@ -26,6 +26,16 @@ struct ServerAPIResponder {
             && request.head.fields.text("x-centrifugo-error-mode") != "transport"
     }
 
+    /// A backend that relies on the status must notice a malformed command, and be able to resend the whole batch.
+    @inline(never) func refusesInvalidCommand(in call: ServerCall) -> Bool {
+        guard case .batch(let calls, _) = call, !wantsErrorsInBody else { return false }
+        for case .invalid(let error) in calls {
+            refuseInvalid(error, inBody: false)
+            return true
+        }
+        return false
+    }
+
     func refuseInvalid(_ error: ClientError, inBody: Bool) {
         edge.metrics.invalidCalls += 1
         edge.diagnostics.refused(client: request.clientAddress, "HTTP API: \(error.message)")

@@ -74,18 +74,22 @@ struct ServerCalls {
     /// Returns the outcome, or nil if it has to wait for the broker.
     mutating func begin(_ call: ServerCall, by identity: Identity, in session: SessionID) -> Outcome? {
         let token = RequestToken(session: session, command: nextNumber)
+        guard call.isImmediatePublish else { return begin(other: call, by: identity, token) }
+        nextNumber += 1
+        do { try sender.send(call, by: identity, token) } catch { return .failure(error) }
+        return wait(for: .message)
+    }
+
+    /// Not inlined, so that the copies which it needs are not made for a publish.
+    @inline(never)
+    private mutating func begin(other call: ServerCall, by identity: Identity, _ token: RequestToken) -> Outcome? {
         guard call.isStep else { return begin(Run(call, by: identity, token)) }
         nextNumber += 1
-        do {
-            if call.isImmediatePublish {
-                try sender.send(call, by: identity, token)
-                pending = .message
-            } else {
-                pending = .step(try sender.start(call, by: identity, token))
-            }
-        } catch {
-            return .failure(error)
-        }
+        do { return wait(for: .step(try sender.start(call, by: identity, token))) } catch { return .failure(error) }
+    }
+
+    @inline(__always) private mutating func wait(for call: consuming Pending) -> Outcome? {
+        pending = call
         sender.edge.noteBrokerCall()
         return nil
     }
@@ -106,7 +110,7 @@ struct ServerCalls {
 
     // MARK: Several steps
 
-    @inline(never) private mutating func begin(_ run: Run) -> Outcome? {
+    private mutating func begin(_ run: Run) -> Outcome? {
         nextNumber += UInt64(run.steps.count)
         pending = .run(run)
         return advance(run)
@@ -162,17 +166,8 @@ struct ServerCalls {
 }
 
 extension ServerCall {
-    /// A new message that is not scheduled.
-    @inline(__always) fileprivate var isImmediatePublish: Bool {
-        guard case .publish(let request) = self else { return false }
-        return !request.mayHaveOptions || request.schedule == nil && request.target == nil
-    }
-
     /// The approximate memory that a step holds while it is in flight.
-    fileprivate var payloadBytes: Int {
-        guard case .publish(let request) = self else { return 512 }
-        return 512 + request.data.count + (request.mayHaveOptions ? request.tags.count : 0)
-    }
+    fileprivate var payloadBytes: Int { 512 + messageBytes }
 }
 
 extension ServerCalls.Failure {

@@ -19,19 +19,18 @@ struct StepSender {
     @discardableResult
     mutating func start(_ step: ServerCall, by identity: Identity, _ token: RequestToken) throws(Failure) -> ServerCall
     {
-        var step = step
-        name(&step)
+        let step = named(step) ?? step
         try send(step, by: identity, token)
         return step
     }
 
     /// Assigns an id to a scheduled message that has none. Using the idempotency key makes a retry identical to the
-    /// original request.
-    private func name(_ step: inout ServerCall) {
-        guard case .publish(var request) = step, request.schedule?.id.isEmpty == true else { return }
+    /// original request. Returns nil for any other step.
+    private func named(_ step: ServerCall) -> ServerCall? {
+        guard case .publish(var request) = step, request.schedule?.id.isEmpty == true else { return nil }
         let key = request.idempotencyKey
         request.schedule?.id = key.isEmpty ? edge.clientIDs.nextUUID()[...] : key
-        step = .publish(request)
+        return .publish(request)
     }
 
     /// Like `start`, for a step that needs no id.
@@ -193,29 +192,17 @@ struct StepSender {
         throws(Failure)
     {
         let room = RoomName(request.channel)
-        if request.mayHaveOptions, !request.unsupported.isEmpty,
+        let hasOptions = request.mayHaveOptions
+        if hasOptions, !request.unsupported.isEmpty,
             let error = edge.policy.refusal(ofUnsupported: request.unsupported.map(\.description), in: room)
         {
             throw Failure(error)
         }
         let operation = AccessRequest.Operation.publish(count: 1, largest: request.data.count, isKeyed: false)
         var access = AccessRequest(identity, operation, in: room)
-        access.change = request.target?.kind
+        if hasOptions { access.change = request.target?.kind }
         let pass = try admit(access)
-        if let target = request.target {
-            let command = request.command(changing: target, from: nil, by: edge.policy.knownAuthor(identity))
-            return edge.rooms.change(token, pass, command)
-        }
-        if let schedule = request.schedule {
-            var message = ScheduledMessage(
-                id: Array(schedule.id),
-                due: schedule.time,
-                idempotencyKey: Array(request.idempotencyKey),
-                body: Array(request.encodedBody())
-            )
-            message.author = edge.policy.author(identity, of: request)
-            return edge.rooms.perform(token, pass) { .schedule($0, message, delay: schedule.delay) }
-        }
+        if hasOptions, changeOrSchedule(request, by: identity, pass, token) { return }
         edge.rooms.publish(
             token,
             pass,
@@ -224,6 +211,31 @@ struct StepSender {
             idempotencyKey: request.idempotencyKey,
             author: edge.policy.author(identity, of: request)
         )
+    }
+
+    /// Returns false if the request asks for neither.
+    @inline(never)
+    private func changeOrSchedule(
+        _ request: PublishRequest,
+        by identity: Identity,
+        _ pass: RoomPass,
+        _ token: RequestToken
+    ) -> Bool {
+        if let target = request.target {
+            let command = request.command(changing: target, from: nil, by: edge.policy.knownAuthor(identity))
+            edge.rooms.change(token, pass, command)
+            return true
+        }
+        guard let schedule = request.schedule else { return false }
+        var message = ScheduledMessage(
+            id: Array(schedule.id),
+            due: schedule.time,
+            idempotencyKey: Array(request.idempotencyKey),
+            body: Array(request.encodedBody())
+        )
+        message.author = edge.policy.author(identity, of: request)
+        edge.rooms.perform(token, pass) { .schedule($0, message, delay: schedule.delay) }
+        return true
     }
 }
 
