@@ -111,14 +111,14 @@ import Testing
     @Test("each protocol says how many messages were lost")
     func losses() {
         let encodings: [any PushEncoding] = [EventEncoding(), PusherEncoding()]
-        var out: [UInt8] = []
+        var out = ByteWriter()
         for extent in [MessageLoss.Extent.gap(epoch: 1, first: 2, last: 4), .dropped(count: 7)] {
             for encoding in encodings {
                 encoding.append(MessageLoss(room: [97], extent: extent, reason: "r"), to: &out)
             }
         }
         let pattern = #"'from':2,'to':4…'a','data':'{\'count\':3}'…event: dropped…'count':7,'reason':'r'…\'count\':7}"#
-        EdgePeer.expect(String(decoding: out, as: UTF8.self), pattern)
+        EdgePeer.expect(String(decoding: out.bytes, as: UTF8.self), pattern)
     }
 
     @Test("a failing batch is halved the sooner, the more its status blames the content")
