@@ -16,9 +16,9 @@ package struct LogItem: Equatable, Sendable {
 /// The items that are written to the log together. A broker fills it, and the log's writer reads it.
 ///
 /// The entries of all items share one array, so an item needs no allocation.
-package struct LogBatch: Equatable, Sendable {
+package struct LogBatch: Sendable {
     /// A `LogItem` whose entries are a part of the batch's.
-    package struct Part: Equatable, Sendable {
+    package struct Part: Sendable {
         package let group: GroupID
         package let hardState: HardState?
         package let entries: Range<Int>
@@ -28,15 +28,21 @@ package struct LogBatch: Equatable, Sendable {
     package private(set) var entries: [Entry] = []
     /// The size of the entries' data.
     package private(set) var dataBytes = 0
+    private var expected = (parts: 0, entries: 0)
 
     package init(_ items: [LogItem] = []) {
         for var item in items { add(item.group, hardState: item.hardState, taking: &item.entries) }
     }
 
-    /// An empty batch with space for as much as `model` has.
+    /// An empty batch with space for as much as `model` has. The space follows smaller batches gradually, because turns
+    /// differ a lot, and growing costs more than space does.
     package init(sizedLike model: borrowing LogBatch) {
-        parts.reserveCapacity(model.parts.count)
-        entries.reserveCapacity(model.entries.count)
+        expected = (
+            max(model.parts.count, model.expected.parts * 7 / 8),
+            max(model.entries.count, model.expected.entries * 7 / 8)
+        )
+        parts.reserveCapacity(expected.parts)
+        entries.reserveCapacity(expected.entries)
     }
 
     package var isEmpty: Bool { parts.isEmpty }

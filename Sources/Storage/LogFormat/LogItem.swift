@@ -78,9 +78,15 @@ package struct GroupCheckpoint: Equatable, Sendable {
 }
 
 extension ByteWriter {
+    /// A varint that usually takes one byte, which saves the call.
+    @inline(__always)
+    mutating func writeSmall(_ value: UInt64) {
+        if value < 0x80 { write(UInt8(truncatingIfNeeded: value)) } else { writeVarint(value) }
+    }
+
     @inline(__always)
     mutating func write(_ state: HardState) {
-        writeVarint(state.term)
+        writeSmall(state.term)
         write(UInt8(state.vote == nil ? 0 : 1))
         if let vote = state.vote { write(vote.rawValue) }
         writeVarint(state.commit)
@@ -89,14 +95,17 @@ extension ByteWriter {
     /// Writes term, kind and data. The index is known from the position.
     @inline(__always)
     mutating func writeBody(of entry: Entry) {
-        writeVarint(entry.term)
+        writeSmall(entry.term)
         write(entry.kind.rawValue)
-        writeBytes(entry.data)
+        entry.data.withUnsafeBytes { data in
+            writeVarint(UInt64(truncatingIfNeeded: data.count))
+            writeRaw(data)
+        }
     }
 
     mutating func write(_ item: ItemHead, entries: Span<Entry>) {
-        writeVarint(UInt64(item.group.rawValue))
-        writeVarint(item.incarnation)
+        writeSmall(UInt64(item.group.rawValue))
+        writeSmall(item.incarnation)
         var flags: UInt8 = 0
         if item.hardState != nil { flags |= 1 }
         if item.floor != nil { flags |= 2 }
@@ -107,7 +116,7 @@ extension ByteWriter {
         if let floor = item.floor { writeVarint(floor) }
         if let change = item.change { write(change.rawValue) }
         guard !entries.isEmpty else { return }
-        writeVarint(UInt64(entries.count))
+        writeSmall(UInt64(entries.count))
         writeVarint(entries[0].index)
         for row in entries.indices { writeBody(of: entries[row]) }
     }

@@ -14,7 +14,7 @@ struct LogBatchTests {
         let batch = LogBatch(items)
         #expect(batch.items == items)
         #expect(batch.dataBytes == 8)
-        #expect(LogBatch(sizedLike: batch) == LogBatch())
+        #expect(LogBatch(sizedLike: batch).items == [])
     }
 
     @Test("draining an array hands over its elements in order, and leaves its copies alone", arguments: [0, 1, 2, 5])

@@ -19,8 +19,8 @@ struct UnsyncedEntries {
         firsts[slot] = index
     }
 
-    mutating func take() -> [(slot: Int, first: LogIndex)] {
-        defer { while let slot = slots.popLast() { firsts[slot] = 0 } }
-        return all
+    mutating func removeAll() {
+        for row in slots.indices { firsts[slots[row]] = 0 }
+        slots.removeAll(keepingCapacity: true)
     }
 }

@@ -127,14 +127,17 @@ extension LogStore {
     /// Begins a sync of everything written so far. Returns nil if all of it is durable.
     ///
     /// Until `endSync`, the writer's side may only write records for which `hasSpace` is true.
+    @_specialize(where D == PosixDisk)
     package func beginSync() throws(StorageError) -> LogSync? {
         try locked { (state) throws(StorageError) in try state.checkUsable() }
         if writer.isCutOff { try rotate() }
         guard let file = writer.file, writer.durableLSN < writer.nextLSN - 1 else { return nil }
-        return LogSync(file: file, lsn: writer.nextLSN - 1, entries: writer.unsynced.take())
+        writer.beginSync()
+        return LogSync(file: file, lsn: writer.nextLSN - 1)
     }
 
     /// Waits for the disk. Belongs to neither side, so appends can continue in the meantime.
+    @_specialize(where D == PosixDisk)
     package func perform(_ sync: LogSync) -> DiskError? {
         do throws(DiskError) {
             try disk.synchronize(sync.file)
@@ -145,10 +148,12 @@ extension LogStore {
     }
 
     /// Notes the outcome of `perform`, and returns the LSN up to which everything is durable.
+    @_specialize(where D == PosixDisk)
     @discardableResult
     package func endSync(_ sync: LogSync, _ error: DiskError?) throws(StorageError) -> UInt64 {
+        defer { writer.syncing.removeAll() }
         if let error {
-            for (slot, first) in sync.entries { writer.unsynced.note(slot, from: first) }
+            for (slot, first) in writer.syncing.all { writer.unsynced.note(slot, from: first) }
             let failure = StorageError(error)
             guard case .full = failure else { throw poison(error) }
             writer.isCutOff = true
@@ -215,6 +220,7 @@ extension LogStore {
 
     /// Writes the encoder's record at the end of the active file. After an error, the position and the LSN are
     /// unchanged, and the next record overwrites whatever was written of this one.
+    @_specialize(where D == PosixDisk)
     private func write(type: RecordType) throws(StorageError) {
         guard let file = writer.file else { return }
         invariant(!writer.isCutOff, "nothing is appended to a file whose sync has failed", "\(file.path)")
@@ -305,7 +311,8 @@ extension LogStore {
         writer.nextLSN = last + 1
         writer.durableLSN = last
         writer.isCutOff = false
-        let taken = writer.unsynced.take()
+        let taken = writer.unsynced.all
+        writer.unsynced.removeAll()
         shared.withLock { state in
             state.seal()
             state.active = (DataDirectory.walName(sequence), sequence, start)
@@ -410,11 +417,11 @@ extension LogStore {
 package struct LogSync: Sendable {
     fileprivate let file: DiskFile
     fileprivate let lsn: UInt64
-    /// The first entry of each log that it makes durable.
-    fileprivate let entries: [(slot: Int, first: LogIndex)]
 }
 
 extension LogStore.WriteAheadFile {
+    mutating func beginSync() { swap(&unsynced, &syncing) }
+
     /// Enters the items of the record that was just written into their logs.
     @inline(__always)
     mutating func publish(to state: inout LogState) {

@@ -44,6 +44,8 @@ package final class LogStore<D: Disk>: @unchecked Sendable {
         /// nothing is appended to it.
         var isCutOff = false
         var unsynced = UnsyncedEntries()
+        /// The entries that the sync in progress makes durable.
+        var syncing = UnsyncedEntries()
         var salts: Xoshiro256
     }
 

@@ -7,7 +7,7 @@ import Primitives
 extension LogWriter {
     /// What the writer's thread does next.
     private enum Next {
-        case batch([Submission])
+        case batch
         /// A timer has expired.
         case timers
         /// Another thread has changed the timers.
@@ -21,6 +21,7 @@ extension LogWriter {
         var syncBy: Instant?
         var cleanBy: Instant?
         var pacer = SealPacer()
+        var batch: [Submission] = []
         while true {
             if gatherUntil > .zero { gather(until: gatherUntil) }
             let deadline = min(syncBy ?? .distantFuture, pauseUntil ?? .distantFuture, cleanBy ?? .distantFuture)
@@ -36,7 +37,8 @@ extension LogWriter {
                 }
                 let next: Next
                 if !inbox.submissions.isEmpty {
-                    next = .batch(LogWriter.takeBatch(&inbox))
+                    LogWriter.takeBatch(from: &inbox, into: &batch)
+                    next = .batch
                 } else if inbox.isStopping {
                     next = .stop
                 } else if deadline <= monotonicNow() {
@@ -51,12 +53,12 @@ extension LogWriter {
             case .stop:
                 do throws(StorageError) { try store.close() } catch { fail(error) }
                 return
-            case .batch(let batch):
+            case .batch:
                 holdBack()
                 // Several appends arrived during the last sync. Delaying the next one a little lets it cover many more.
                 gatherUntil =
                     batch.count >= LogWriter.commitSiblings ? monotonicNow() + store.settings.commitDelay : .zero
-                let (left, outcomes) = write(batch, isDirty: syncBy != nil)
+                let left = write(&batch, isDirty: syncBy != nil)
                 switch left {
                 case .nothing: syncBy = nil
                 case .dirty: syncBy = syncBy ?? monotonicNow() + LogWriter.everySecond
@@ -69,7 +71,7 @@ extension LogWriter {
                     inbox.syncBy = syncBy
                     return ((), false)
                 }
-                for (submission, outcome) in zip(batch, outcomes) { submission.completion(outcome) }
+                batch.drain { $0.complete() }
                 // After a sync, sealing has nothing to wait for.
                 if left == .nothing,
                     pacer.shouldSeal(
@@ -134,23 +136,22 @@ extension LogWriter {
     /// Writes a submission that needs no sync on the caller's thread. If more than a write is necessary, the submission
     /// is queued.
     func writeInline(_ submission: Submission) {
-        var outcome: Result<Void, StorageError>?
+        var written: [Submission] = []
         var left = Leftover.unpromised
-        if case .items(let items) = submission.work, store.hasSpace(bytes: submission.bytes, items: items.parts.count),
+        if case .items = submission.work, store.hasSpace(bytes: submission.bytes, items: submission.items),
             store.sealedFiles <= store.settings.sealedFileLimit
         {
-            let written = write([submission], isDirty: false)
-            left = written.left
-            outcome = written.outcomes[0]
+            written = [submission]
+            left = write(&written, isDirty: false)
         }
         inbox.with { inbox in
             // Other submissions may have been queued in the meantime, but none for the same group, because each group
             // is used by one thread.
-            if outcome == nil { inbox.submissions.insert(submission, at: 0) }
+            if written.isEmpty { inbox.submissions.insert(submission, at: 0) }
             return ((), inbox.endCallersTurn(isDirty: left == .dirty))
         }
-        guard let outcome else { return }
-        submission.completion(outcome)
+        guard !written.isEmpty else { return }
+        written[0].complete()
         if store.needsFlush { wakeMaintenance() }
     }
 
@@ -186,25 +187,19 @@ extension LogWriter {
         nanosleep(&time, nil)
     }
 
-    private static func takeBatch(_ inbox: inout Inbox) -> [Submission] {
-        var items = 0
-        var bytes = 0
-        var count = 0
-        for submission in inbox.submissions {
-            if case .items(let list) = submission.work { items += list.parts.count }
-            bytes += submission.bytes
+    /// - Parameter batch: empty. The inbox usually gets its storage, so that neither side allocates.
+    private static func takeBatch(from inbox: inout Inbox, into batch: inout [Submission]) {
+        var (items, bytes, count) = (0, 0, 0)
+        while count < inbox.submissions.count {
+            items += inbox.submissions[count].items
+            bytes += inbox.submissions[count].bytes
             if count > 0, items > batchItems || bytes > batchBytes { break }
             count += 1
         }
-        inbox.oldestInFlight = inbox.submissions.first?.arrived
-        if count == inbox.submissions.count {
-            let batch = inbox.submissions
-            inbox.submissions = []
-            return batch
-        }
-        let batch = Array(inbox.submissions[..<count])
+        inbox.oldestInFlight = inbox.submissions[0].arrived
+        guard count < inbox.submissions.count else { return swap(&batch, &inbox.submissions) }
+        batch += inbox.submissions[..<count]
         inbox.submissions.removeFirst(count)
-        return batch
     }
 
     /// Backpressure: blocks while too many write-ahead files are waiting to be flushed, because their entries are in
@@ -230,61 +225,54 @@ extension LogWriter {
         case unpromised
     }
 
-    private func write(
-        _ batch: [Submission],
-        isDirty: Bool
-    ) -> (left: Leftover, outcomes: [Result<Void, StorageError>]) {
-        var outcomes = batch.indices.map { _ in Result<Void, StorageError>.success(()) }
-        var mustSync = false
-        var isDirty = isDirty
-        var staged: [Int] = []
-        func flushStaged() {
-            do throws(StorageError) {
-                try store.writeStaged()
-            } catch {
-                for index in staged { outcomes[index] = .failure(error) }
-                fail(error)
-            }
-            staged.removeAll(keepingCapacity: true)
-        }
-        for (index, submission) in batch.enumerated() {
-            switch submission.work {
+    /// Notes each failure in its submission.
+    private func write(_ batch: inout [Submission], isDirty: Bool) -> Leftover {
+        var (mustSync, isDirty) = (false, isDirty)
+        var firstStaged = 0
+        for row in batch.indices {
+            switch batch[row].work {
             case .items(let items):
                 do throws(StorageError) {
                     try store.stage(items)
-                    staged.append(index)
-                    if submission.policy == .always { mustSync = true }
-                    if submission.policy == .everysecond { isDirty = true }
+                    if batch[row].policy == .always { mustSync = true }
+                    if batch[row].policy == .everysecond { isDirty = true }
                 } catch {
-                    outcomes[index] = .failure(error)
+                    batch[row].failure = error
                     switch error {
                     case .notContiguous, .tooLarge: break
                     default:
                         // The record under construction is lost, with all items staged in it.
-                        for other in staged { outcomes[other] = .failure(error) }
-                        staged.removeAll(keepingCapacity: true)
-                        fail(error)
+                        fail(firstStaged..<row, of: &batch, error)
+                        firstStaged = row + 1
                     }
                 }
             case .change(let run):
-                flushStaged()
-                outcomes[index] = run(store)
-                if case .failure(let error) = outcomes[index] { fail(error) }
+                writeStaged(firstStaged..<row, of: &batch)
+                firstStaged = row + 1
+                if case .failure(let error) = run(store) { fail(row..<row + 1, of: &batch, error) }
             }
         }
-        flushStaged()
-        if mustSync {
-            do throws(StorageError) {
-                try timedSync()
-            } catch {
-                for index in batch.indices where batch[index].policy == .always { outcomes[index] = .failure(error) }
-                fail(error)
-                // Other appends still have to be synced within a second.
-                return (.dirty, outcomes)
-            }
-            return (.nothing, outcomes)
+        writeStaged(firstStaged..<batch.count, of: &batch)
+        guard mustSync else { return isDirty ? .dirty : .unpromised }
+        do throws(StorageError) {
+            try timedSync()
+            return .nothing
+        } catch {
+            for row in batch.indices where batch[row].policy == .always { batch[row].failure = error }
+            fail(error)
+            // Other appends still have to be synced within a second.
+            return .dirty
         }
-        return (isDirty ? .dirty : .unpromised, outcomes)
+    }
+
+    private func writeStaged(_ rows: Range<Int>, of batch: inout [Submission]) {
+        do throws(StorageError) { try store.writeStaged() } catch { fail(rows, of: &batch, error) }
+    }
+
+    /// Submissions that were refused keep their own errors.
+    private func fail(_ rows: Range<Int>, of batch: inout [Submission], _ error: StorageError) {
+        for row in rows { batch[row].failure = batch[row].failure ?? error }
+        fail(error)
     }
 
     /// Syncs what was written without a sync. Callers can keep writing in the meantime. Otherwise all of them would

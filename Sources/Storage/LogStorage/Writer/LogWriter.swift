@@ -31,8 +31,12 @@ package final class LogWriter: Sendable {
         var work: Work
         var policy: SyncPolicy
         var arrived: Instant
+        var items: Int
         var bytes: Int
         var completion: Completion<Void>
+        var failure: StorageError?
+
+        func complete() { completion(failure.map { .failure($0) } ?? .success(())) }
     }
 
     enum Work: Sendable {
@@ -139,14 +143,16 @@ package final class LogWriter: Sendable {
     /// Appends items, and calls `completion` when they are as durable as `sync` demands. After a failure, none of them
     /// may be acknowledged. After `.full`, they may be submitted again.
     package func submit(_ batch: LogBatch, sync: SyncPolicy, completion: @escaping Completion<Void>) {
-        submit(.items(batch), sync, bytes: batch.dataBytes + 16 * batch.entries.count, completion)
+        let bytes = batch.dataBytes + 16 * batch.entries.count
+        submit(.items(batch), sync, items: batch.parts.count, bytes: bytes, completion)
     }
 
-    private func submit(_ work: Work, _ policy: SyncPolicy, bytes: Int, _ completion: @escaping Completion<Void>) {
+    private func submit(_ work: Work, _ policy: SyncPolicy, items: Int, bytes: Int, _ completion: @escaping Completion<Void>) {
         let submission = Submission(
             work: work,
             policy: policy,
             arrived: monotonicNow(),
+            items: items,
             bytes: bytes,
             completion: completion
         )
@@ -408,6 +414,7 @@ package final class LogWriter: Sendable {
                 return result.map { _ in }
             },
             .always,
+            items: 0,
             bytes: 0
         ) { outcome in
             // If the submission never ran, its error is the answer.
