@@ -159,13 +159,12 @@ package struct RaftNode: Sendable {
     }
 
     /// Sets a time that is later than all inputs so far. With leases, call it before each `takeReady`.
-    @inline(__always)
-    package mutating func advance(to now: Instant) {
+    @inline(__always) package mutating func advance(to now: Instant) {
         leadership.advance(to: now)
         if voter.advance(to: now) { promiseExpired() }
     }
 
-    private mutating func promiseExpired() {
+    @inline(never) private mutating func promiseExpired() {
         if let request = voter.takeWithheldRequest(), request.term == term { step(request) }
         if role == .candidate { decideElection() }
     }
@@ -221,7 +220,7 @@ package struct RaftNode: Sendable {
     }
 
     /// Adopts the message's term, unless a pre-vote merely proposes it. Returns false if the message must be ignored.
-    private mutating func acceptsHigherTerm(_ message: RaftMessage) -> Bool {
+    @inline(never) private mutating func acceptsHigherTerm(_ message: RaftMessage) -> Bool {
         switch message.body {
         case .preVote, .vote:
             // The vote lease: a voter in contact with its leader helps to replace it only at that leader's request.
@@ -235,7 +234,7 @@ package struct RaftNode: Sendable {
 
     // MARK: - Roles
 
-    private mutating func become(_ newRole: Role, term newTerm: Term) {
+    @inline(never) private mutating func become(_ newRole: Role, term newTerm: Term) {
         invariant(newTerm >= term, "the term never decreases", "\(newTerm) after \(term)")
         // Stepping down within a term must not allow a second vote.
         if newTerm > term { voter.startNewTerm() }
@@ -286,7 +285,7 @@ package struct RaftNode: Sendable {
     }
 
     /// Starts a term that it will lead in doubt. If another replica wins, that one gets the fork's report as well.
-    private mutating func reelectInDoubt() {
+    @inline(never) private mutating func reelectInDoubt() {
         knowsOfFork = true
         if isPromotable { startElection(isTransfer: true) } else { stepDown() }
     }
@@ -335,12 +334,12 @@ package struct RaftNode: Sendable {
         count(mayLackEnd ? .doubtful : .granted, from: id)
     }
 
-    private mutating func startElection(isTransfer: Bool) {
+    @inline(never) private mutating func startElection(isTransfer: Bool) {
         become(.candidate, term: term + 1 + exchange(&termsToSkip, with: 0))
         voter.campaign(as: id, term: term, in: membership, log: log, isTransfer: isTransfer, output: &output)
     }
 
-    private mutating func handleBallot(_ ballot: Ballot, isPreVote: Bool, in message: RaftMessage) {
+    @inline(never) private mutating func handleBallot(_ ballot: Ballot, isPreVote: Bool, in message: RaftMessage) {
         // A granted pre-vote carries the term of the planned election. Any other term belongs to an older request.
         let expectedTerm = isPreVote && ballot != .rejected ? term + 1 : term
         guard role == (isPreVote ? .preCandidate : .candidate), message.term == expectedTerm else { return }
@@ -369,7 +368,7 @@ package struct RaftNode: Sendable {
         )
     }
 
-    private mutating func handlePreVote(_ request: VoteRequest, in message: RaftMessage) {
+    @inline(never) private mutating func handlePreVote(_ request: VoteRequest, in message: RaftMessage) {
         let ballot = ballot(for: request, in: message)
         if ballot == .granted, role == .preCandidate, (request.lastTerm, request.lastIndex) > (lastTerm, lastIndex) {
             // Two campaigns would split the vote, so yield to the more complete log.
@@ -378,7 +377,7 @@ package struct RaftNode: Sendable {
         output.send(ballot.reply(isPreVote: true), to: message.from, term: ballot == .rejected ? term : message.term)
     }
 
-    private mutating func handleVote(_ request: VoteRequest, in message: RaftMessage) {
+    @inline(never) private mutating func handleVote(_ request: VoteRequest, in message: RaftMessage) {
         let ballot = ballot(for: request, in: message)
         if ballot != .rejected {
             timers.restartElectionTimer()
@@ -395,8 +394,7 @@ package struct RaftNode: Sendable {
         leadership.startTransfer(to: target, lastIndex: log.lastIndex, output: &output)
     }
 
-    @inline(__always)
-    private mutating func campaignIfTransferDue() {
+    @inline(__always) private mutating func campaignIfTransferDue() {
         if leadership.transfer.hasOffer, role == .follower, isPromotable { startElection(isTransfer: true) }
     }
 
@@ -416,8 +414,7 @@ package struct RaftNode: Sendable {
         return propose(change.encoded(), kind: .membership)
     }
 
-    @inline(__always)
-    private mutating func propose(_ data: [UInt8], kind: EntryKind) -> ProposeOutcome {
+    @inline(__always) private mutating func propose(_ data: [UInt8], kind: EntryKind) -> ProposeOutcome {
         guard role == .leader else { return .notLeader(leader) }
         let entry = Entry(term: term, index: log.lastIndex + 1, kind: kind, data: data)
         return leadership.propose(entry, to: &log) ? .accepted(term: term, index: entry.index) : .busy
@@ -456,8 +453,7 @@ package struct RaftNode: Sendable {
     package mutating func throttle(_ followers: [NodeID]) { leadership.replicator.throttle(followers) }
     package var isThrottled: Bool { role == .leader && leadership.replicator.isThrottled }
     /// Whether the next Ready may depend on `throttle`.
-    @inline(__always)
-    package var heedsThrottle: Bool {
+    @inline(__always) package var heedsThrottle: Bool {
         mutating get { isThrottled || leadership.replicator.hasUnsent(lastIndex: log.lastIndex) }
     }
     package func hasEntriesInFlight(to follower: NodeID) -> Bool {
@@ -474,11 +470,16 @@ package struct RaftNode: Sendable {
     /// Whether `takeReady` would return anything.
     package mutating func hasReady() -> Bool {
         storage.hasUnwritten(in: log) || storage.mustEmit(hardState) || !output.isEmpty || leadership.hasReady()
-            || applyQueue.hasSnapshot || softState != emittedSoftState || canApply
+            || applyQueue.hasSnapshot || hasNewSoftState || canApply
     }
 
-    @inline(__always)
-    private var canApply: Bool { mutating get { applyQueue.hasEntries(in: log, role: role) } }
+    @inline(__always) private var hasNewSoftState: Bool {
+        mutating get {
+            term != emittedSoftState.term || role != emittedSoftState.role || leader != emittedSoftState.leader
+        }
+    }
+
+    @inline(__always) private var canApply: Bool { mutating get { applyQueue.hasEntries(in: log, role: role) } }
 
     package mutating func takeReadyIfAny(into ready: inout Ready) -> Bool {
         guard hasReady() else { return false }
@@ -497,15 +498,20 @@ package struct RaftNode: Sendable {
         if role == .leader {
             leadership.confirmReadsIfDue(takingLease: takesLeases, commit: log.commit, output: &output)
         }
-        if leadership.replicator.isDue { leadership.replicate(log: &log, output: &output) }
-        if softState != emittedSoftState {
+        if storage.hasUnwritten(in: log) { log.takeUnwritten(into: &ready.entries) }
+        if leadership.replicator.isDue { leadership.replicate(newest: ready.entries, log: &log, output: &output) }
+        if hasNewSoftState {
             emittedSoftState = softState
             ready.softState = softState
         }
-        output.take(into: &ready)
+        if !output.isEmpty { output.take(into: &ready) }
         leadership.takeReads(into: &ready)
         storage.take(into: &ready, hardState: hardState, log: &log)
-        applyQueue.take(into: &ready, log: &log, role: role)
+        if applyQueue.hasSnapshot {
+            ready.snapshot = applyQueue.takeSnapshot()
+        } else if canApply {
+            applyQueue.takeEntries(into: &ready, log: &log)
+        }
     }
 
     /// Releases what `RaftSettings.deferral` has held back long enough, and returns true if so. Call every 10 ms or so.
@@ -518,8 +524,7 @@ package struct RaftNode: Sendable {
 
     /// If there are entries to write, and `bytes` or more to apply, hands out nothing to apply until `resumeApplying`,
     /// and returns true. Disks and followers can then work on the new entries while the shell applies the old ones.
-    @inline(__always)
-    package mutating func postponeApplying(ofAtLeast bytes: Int) -> Bool {
+    @inline(__always) package mutating func postponeApplying(ofAtLeast bytes: Int) -> Bool {
         guard !applyQueue.takeResumed(), storage.hasUnwritten(in: log), canApply else { return false }
         return log.hasUnapplied(bytes: bytes) && pauseApplying()
     }
@@ -549,8 +554,7 @@ package struct RaftNode: Sendable {
     }
 
     /// The state machine and the membership include everything up to `index`.
-    @inline(__always)
-    package mutating func onApplied(_ index: LogIndex) {
+    @inline(__always) package mutating func onApplied(_ index: LogIndex) {
         log.appliedTo(index)
         leaveJointIfDue()
         campaignIfTransferDue()
@@ -588,8 +592,7 @@ package struct RaftNode: Sendable {
         if role == .leader, !leadership.adopt(membership, term: term, log: &log, output: &output) { stepDown() }
     }
 
-    @inline(__always)
-    private mutating func leaveJointIfDue() {
+    @inline(__always) private mutating func leaveJointIfDue() {
         if settings.leavesJointAutomatically, role == .leader, membership.isJoint { _ = proposeMembership(.leaveJoint) }
     }
 
@@ -638,7 +641,7 @@ package struct RaftNode: Sendable {
         return true
     }
 
-    private mutating func acknowledge(_ snapshot: SnapshotDescriptor) {
+    @inline(never) private mutating func acknowledge(_ snapshot: SnapshotDescriptor) {
         log.fastForward(to: snapshot)
         if let leader { output.acknowledge(through: log.commit, to: leader, term: term) }
     }

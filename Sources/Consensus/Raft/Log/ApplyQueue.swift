@@ -38,7 +38,7 @@ struct ApplyQueue: Sendable {
 
     var hasSnapshot: Bool { if case .some = snapshot { true } else { false } }
 
-    /// Whether `take` would hand out entries, or request them from disk.
+    /// Whether `takeEntries` would hand out entries, or request them from disk.
     @inline(__always)
     func hasEntries(in log: RaftLog, role: Role) -> Bool {
         guard log.applied == log.applying, log.applying < log.appliableEnd, !hasSnapshot, postponement != .postponed
@@ -48,13 +48,10 @@ struct ApplyQueue: Sendable {
         return log.applying + 1 >= log.memoryFirst || !entriesFromDisk.isEmpty || !isReadPending
     }
 
-    @inline(__always)
-    mutating func take(into ready: inout Ready, log: inout RaftLog, role: Role) {
-        if hasSnapshot {
-            ready.snapshot = snapshot.take()
-            return
-        }
-        guard hasEntries(in: log, role: role) else { return }
+    mutating func takeSnapshot() -> SnapshotDescriptor? { snapshot.take() }
+
+    /// Call it only if `hasEntries` is true.
+    mutating func takeEntries(into ready: inout Ready, log: inout RaftLog) {
         if !entriesFromDisk.isEmpty {
             swap(&ready.committed, &entriesFromDisk)
             entriesFromDisk.removeAll(keepingCapacity: true)

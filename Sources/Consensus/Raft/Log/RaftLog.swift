@@ -390,4 +390,7 @@ package struct RaftLog: Sendable {
 extension Entry {
     /// Size of the entry for limits and windows: its data and a fixed overhead.
     package var footprint: Int { data.count + 24 }
+
+    @inline(__always)
+    static func footprint(of entries: [Entry]) -> Int { entries.indices.reduce(0) { $0 + entries[$1].footprint } }
 }

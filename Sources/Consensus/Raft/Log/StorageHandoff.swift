@@ -28,7 +28,7 @@ struct StorageHandoff: Sendable {
     @inline(__always)
     func mustEmit(_ hardState: HardState) -> Bool { hardState != emitted || hasLeftJoint }
 
-    /// Fills in `hardState`, `entries` and `mustSync`. `ready` must already have its messages.
+    /// Fills in `hardState` and `mustSync`. `ready` must already have its entries and messages.
     @inline(__always)
     mutating func take(into ready: inout Ready, hardState: HardState, log: inout RaftLog) {
         if hardState != emitted {
@@ -46,7 +46,6 @@ struct StorageHandoff: Sendable {
             emitted = hardState
             ready.hardState = hardState
         }
-        if hasUnwritten(in: log) { log.takeUnwritten(into: &ready.entries) }
         assert(ready.entries.last?.term ?? 0 <= hardState.term, "a term is stored no later than its entries")
         // Replies may depend on entries of an earlier write that has not finished. They must wait for it.
         if !ready.entries.isEmpty || (!ready.messagesAfterAppend.isEmpty && !writes.isEmpty) { ready.mustSync = true }

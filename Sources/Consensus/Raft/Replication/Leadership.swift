@@ -107,9 +107,11 @@ struct Leadership: Sendable {
     /// Nothing is deferred for a follower that has yet to be sent the commit index `urgentCommit`. Followers must learn
     /// at once that the term's first entry or a membership change is committed. During a leadership transfer, `.max`
     /// turns deferral off for all followers.
-    mutating func replicate(log: inout RaftLog, output: inout RaftOutput) {
+    ///
+    /// - Parameter newest: the end of the log, if an array with it exists anyway.
+    mutating func replicate(newest: [Entry] = [], log: inout RaftLog, output: inout RaftOutput) {
         let urgentCommit = transfer.target == nil ? proposals.urgentCommit : .max
-        replicator.replicate(log: &log, urgentCommit: urgentCommit, output: &output)
+        replicator.replicate(newest: newest, log: &log, urgentCommit: urgentCommit, output: &output)
     }
 
     mutating func handle(

@@ -277,11 +277,14 @@ struct Replicator: Sendable {
 
     /// Sends each follower everything that it may receive now, except for what can wait. Nothing is deferred for a
     /// follower that has not been sent the commit index `urgentCommit`.
-    mutating func replicate(log: inout RaftLog, urgentCommit: LogIndex, output: inout RaftOutput) {
+    mutating func replicate(newest: [Entry], log: inout RaftLog, urgentCommit: LogIndex, output: inout RaftOutput) {
         isDue = false
         guard !progress.isEmpty else { return }
         hasDeferred = false
         var shared = SharedEntries()
+        if !newest.isEmpty, newest.count == 1 || Entry.footprint(of: newest) <= settings.maxEntriesBytesPerMessage {
+            shared = SharedEntries(from: newest[0].index, entries: newest)
+        }
         for position in progress.indices where progress[position].id != id {
             if progress[position].sentCommit >= urgentCommit, mayDefer(position, log: &log) {
                 hasDeferred = true
@@ -304,7 +307,8 @@ struct Replicator: Sendable {
             && unsent < Self.maxDeferredEntries
     }
 
-    /// Caches the entries of the last message, because followers with the same `next` get the same ones.
+    /// Caches the entries of the last message, because followers with the same `next` get the same ones. Those that
+    /// keep up get the array that storage gets, so most appends allocate nothing.
     private struct SharedEntries {
         var from: LogIndex = 0
         var entries: [Entry] = []
@@ -343,6 +347,8 @@ struct Replicator: Sendable {
                     )
                 }
                 sendAppend(shared.entries, to: position, log: &log, output: &output)
+                // That append had the commit index, too.
+                if progress[position].next > log.lastIndex { return }
                 continue
             }
             if !isProbe, next <= log.lastIndex, hasCapacity, !progress[position].isReadPending {
@@ -368,8 +374,7 @@ struct Replicator: Sendable {
         guard let previousTerm = log.term(at: previous) else { return }
         assert(progress[position].state != .snapshot, "a follower gets no appends while it waits for a snapshot")
         assert(log.contains(entries[...], from: previous + 1), "an append has the follower's next entries of this log")
-        var bytes = 0
-        for row in entries.indices { bytes += entries[row].footprint }
+        let bytes = Entry.footprint(of: entries)
         let request = AppendRequest(
             previousIndex: previous,
             previousTerm: previousTerm,

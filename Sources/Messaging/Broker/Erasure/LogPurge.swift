@@ -46,7 +46,8 @@ final class LogPurge {
     }
 
     /// The replica owns both.
-    private unowned let owner: Owner
+    private unowned(unsafe) let owner: Owner
+    private unowned(unsafe) let rooms: RoomOwner?
     private var state = State.idle
     /// The `index` and the number of the last goal with erasures that was reached.
     private var reached: (index: LogIndex, erasure: UInt64) = (0, 0)
@@ -57,7 +58,10 @@ final class LogPurge {
     private var wantedReset: LogIndex = 0
     private var reachedReset: LogIndex = 0
 
-    init(_ owner: Owner) { self.owner = owner }
+    init(_ owner: Owner) {
+        self.owner = owner
+        rooms = owner.replica.roomOwner
+    }
 
     /// The erasures up to this one have left the disk. A snapshot of the leader or the primary may bring some back.
     var purged: UInt64 {
@@ -72,7 +76,7 @@ final class LogPurge {
     var isDue: Bool { wantedReset > reachedReset || hasErasures }
 
     private var hasErasures: Bool {
-        if let rooms = owner.replica.roomOwner { return rooms.withState { $0.erasures.rewrittenAt } != reached.index }
+        if let rooms { return rooms.withState { $0.erasures.rewrittenAt } != reached.index }
         guard let keys else { return false }
         return keys.schedule.messages > reached.erasure
     }
@@ -159,7 +163,7 @@ final class LogPurge {
             let needed: LogIndex = owner.replica.roomOwner?.withState { $0.logFloor } ?? LogIndex.max
             return .goal(Goal(subject: .formerLog(resetAt: resetAt), index: applied, floor: min(needed, resetAt + 1)))
         }
-        if let rooms = owner.replica.roomOwner {
+        if let rooms {
             let ledger: ErasureLedger = rooms.withState { $0.erasures }
             // The primary's snapshot may have brought a state without erasures.
             guard ledger.rewrittenAt > 0 else { return .nothing }

@@ -183,7 +183,7 @@ final class KeyOwner: Owner {
         if openEntry == nil { openEntry = newEntry(withKeys { $0.takeUses() }) }
         add(&openEntry!)
         if openEntry!.byteCount >= context.settings.batchBytes, let entry = takeOpenEntry() { enqueue(entry) }
-        replica.scheduleWork()
+        replica.scheduleEntries()
     }
 
     private func newEntry(_ uses: [(database: Int, key: [UInt8])]) -> KeyEntryWriter {

@@ -10,6 +10,7 @@ import Rooms
 /// results.
 final class EntryApplier {
     private let context: ShardContext
+    private let budget: WorkBudget
     private let controlFollower: ControlFollower
     private let ownerships: Ownerships
     private let memberships: MembershipChanges
@@ -26,6 +27,7 @@ final class EntryApplier {
         digests: DigestMaker
     ) {
         self.context = context
+        budget = context.hub.budget
         self.controlFollower = controlFollower
         self.ownerships = ownerships
         self.memberships = memberships
@@ -154,7 +156,7 @@ final class EntryApplier {
         let before = owner.effects.count + owner.withState { $0.roomsTouched }
         try owner.apply(entry)
         let steps = owner.effects.count + owner.withState { $0.roomsTouched } - before
-        context.hub.budget.spend(steps + WorkBudget.units(bytes: entry.data.count), on: .applying)
+        budget.spend(steps + WorkBudget.units(bytes: entry.data.count), on: .applying)
     }
 
     private func apply(_ entry: Entry, to owner: KeyOwner) throws(DecodeError) {
@@ -162,6 +164,6 @@ final class EntryApplier {
         try owner.apply(entry)
         // The version counts changes, expired keys among them. It jumps when a new owner takes over.
         let changes = UInt16(clamping: owner.withState { $0.keyspace.version } &- before)
-        context.hub.budget.spend(Int(changes) / 4, on: .applying)
+        budget.spend(Int(changes) / 4, on: .applying)
     }
 }

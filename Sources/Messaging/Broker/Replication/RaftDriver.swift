@@ -27,6 +27,7 @@ final class RaftDriver {
     private var ready = Ready()
 
     private let context: ShardContext
+    private let budget: WorkBudget
     private let appends: AppendQueue
     private let applier: EntryApplier
     private let installer: SnapshotInstaller
@@ -46,6 +47,7 @@ final class RaftDriver {
         doubt: DoubtTracker
     ) {
         self.context = context
+        budget = context.hub.budget
         self.appends = appends
         self.applier = applier
         self.installer = installer
@@ -65,16 +67,21 @@ final class RaftDriver {
             nextRaftTick = (wasIdle ? context.now : nextRaftTick) + context.settings.raftTick
             if context.now - nextRaftTick > context.settings.raftTick * 4 { nextRaftTick = context.now }
             quiescence.tick()
-            for replica in quiescence.awake {
-                elections.prepareTick(of: replica)
-                replica.raft.takesLeases = true
-                replica.raft.tick()
-                replica.scheduleWork()
-            }
+            for replica in quiescence.awake { tickRaft(of: replica) }
             doubt.tick()
             nextRound = .zero
             wasIdle = quiescence.awake.isEmpty
         }
+    }
+
+    private func tickRaft(of replica: Replica) {
+        elections.prepareTick(of: replica)
+        replica.raft.takesLeases = true
+        replica.raft.tick()
+        // Commands may be waiting for a pause to end.
+        if replica.raft.role == .leader, replica.owner?.unproposedEntries ?? 0 > 0 { replica.schedulePump() }
+        replica.schedulePumpIfReady()
+        keepUp(replica)
     }
 
     /// Does the periodic work of the replicas. Called about every 10 ms.
@@ -91,7 +98,7 @@ final class RaftDriver {
 
     private func tick(_ replica: Replica) {
         elections.campaignIfDue(replica)
-        if replica.withRaft({ $0.releaseDeferred() || $0.awaitsPromise }) { replica.scheduleWork() }
+        if replica.withRaft({ $0.releaseDeferred() || $0.awaitsPromise }) { replica.scheduleEntries() }
         housekeep(replica)
         installer.fillIfNeeded(replica)
         if replica.needsEveryTick { replica.requestTick() }
@@ -157,12 +164,17 @@ final class RaftDriver {
         }
         if pauseIfOverBudget(replica) { skippedReplicas.append(replica) }
         while replica.raft.takeReadyIfAny(into: &ready) {
-            process(replica, owner)
+            guard process(replica, owner) else { break }
             if pauseIfOverBudget(replica) { postponedReplicas.append(replica) }
             // A commit frees the pipeline for the commands gathered in the meantime.
             propose(of: owner, replica)
         }
-        guard exchange(&replica.needsUpkeep, with: false) else { return }
+        if exchange(&replica.needsUpkeep, with: false) { keepUp(replica) }
+    }
+
+    /// Begins a snapshot, a purge or the rebuild of an index, if one is due.
+    @inline(never)
+    private func keepUp(_ replica: Replica) {
         if replica.group != .control, !replica.isFaulty { replica.saver.consider() }
         replica.roomOwner?.indexer.proceed()
     }
@@ -175,27 +187,37 @@ final class RaftDriver {
         replica.raft.throttle(context.links.congestedPeers(of: replica, limits: context.settings.link))
     }
 
+    /// Returns false if it has only written and sent, which leads to no further `Ready`. Whatever answering a read
+    /// leads to schedules a pump of its own.
     @inline(__always)
-    private func process(_ replica: Replica, _ owner: Owner?) {
+    private func process(_ replica: Replica, _ owner: Owner?) -> Bool {
+        var mayLeadToMore = false
         quiescence.wake(replica)
         owner?.closeReads()
-        if let soft = ready.softState { ownerships.roleChanged(replica, to: soft) }
-        ready.messages.drain { message in
-            context.transmit(message, of: replica.group)
+        if let soft = ready.softState {
+            ownerships.roleChanged(replica, to: soft)
+            mayLeadToMore = true
         }
+        ready.messages.drain { context.transmit($0, of: replica.group) }
 
         if ready.mustSync || !ready.committed.isEmpty { replica.requestTick() }
         appends.persist(&ready, of: replica)
 
-        if case .some = ready.snapshot { replaceState(of: replica) }
+        if case .some = ready.snapshot {
+            replaceState(of: replica)
+            mayLeadToMore = true
+        }
         if !ready.committed.isEmpty {
             // A damaged replica applies nothing: the start of its log may be missing, and a snapshot will replace all
             // of it.
             if !replica.isFaulty { applier.apply(ready.committed, to: replica) }
             ready.committed.clear()
+            mayLeadToMore = true
         }
-        owner?.serveReads(ready.readStates)
-        if !ready.logReads.isEmpty || !ready.snapshotNeeded.isEmpty { requestFromDisk(for: replica) }
+        if replica.raft.role == .leader || replica.keyOwner != nil { owner?.serveReads(ready.readStates) }
+        guard !ready.logReads.isEmpty || !ready.snapshotNeeded.isEmpty else { return mayLeadToMore }
+        requestFromDisk(for: replica)
+        return true
     }
 
     @inline(never)
@@ -224,18 +246,18 @@ final class RaftDriver {
     /// Returns true if the replica has entries to apply, which now wait for a later turn.
     @inline(__always)
     private func pauseIfOverBudget(_ replica: Replica) -> Bool {
-        !context.hub.budget.allows(.applying) && replica.group != .control && replica.raft.pauseApplying()
+        !budget.allows(.applying) && replica.group != .control && replica.raft.pauseApplying()
     }
 
     var hasPostponed: Bool {
         !postponedReplicas.isEmpty || !skippedReplicas.isEmpty || !unflushedOwners.isEmpty
-            || context.hub.budget.needsTurn
+            || budget.needsTurn
     }
 
     /// Renews the turn's budget and reschedules the postponed replicas. It also enters some pending changes into a
     /// table, but only a few, so that acknowledgements and new commands do not wait for them.
     func resumeApplying() {
-        context.hub.budget.renewForTurn()
+        budget.renewForTurn()
         if !skippedReplicas.isEmpty {
             // They go first, so that a busy partition cannot use up every turn's budget.
             for replica in skippedReplicas { replica.raft.resumeApplying() }

@@ -110,6 +110,12 @@ final class Replica {
     /// Schedules the replica for this turn's work.
     func scheduleWork() {
         needsUpkeep = true
+        scheduleEntries()
+    }
+
+    /// Like `scheduleWork`, if there is only something to propose or to send.
+    @inline(__always)
+    func scheduleEntries() {
         schedulePump()
         requestTick()
     }
@@ -128,7 +134,7 @@ final class Replica {
         return owner.isServing ? owner.needsEveryTick : keyOwner != nil || raft.role == .leader
     }
 
-    /// Schedules only the work on entries and messages: for the steps that every entry goes through.
+    /// Has `RaftDriver` pump the replica in this turn.
     @inline(__always)
     func schedulePump() {
         // A late answer from the disk may concern a replica that was removed in the meantime.

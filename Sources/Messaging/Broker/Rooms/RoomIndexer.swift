@@ -6,7 +6,7 @@ import Rooms
 /// have the index when they take over.
 final class RoomIndexer {
     /// The owner owns this.
-    private unowned let owner: RoomOwner
+    private unowned(unsafe) let owner: RoomOwner
     private var isBusy = false
     /// When to try again after a part of the log could not be read.
     private var notBefore = Instant.zero

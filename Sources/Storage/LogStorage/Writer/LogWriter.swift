@@ -147,7 +147,13 @@ package final class LogWriter: Sendable {
         submit(.items(batch), sync, items: batch.parts.count, bytes: bytes, completion)
     }
 
-    private func submit(_ work: Work, _ policy: SyncPolicy, items: Int, bytes: Int, _ completion: @escaping Completion<Void>) {
+    private func submit(
+        _ work: Work,
+        _ policy: SyncPolicy,
+        items: Int,
+        bytes: Int,
+        _ completion: @escaping Completion<Void>
+    ) {
         let submission = Submission(
             work: work,
             policy: policy,
