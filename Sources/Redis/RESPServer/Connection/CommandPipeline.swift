@@ -419,6 +419,7 @@ struct CommandPipeline {
     var nextRequest: UInt64 { lastRequest + 1 }
 
     /// Puts the publish with the request `nextRequest` in flight, because it or an earlier one has no answer yet.
+    @inline(__always)
     mutating func launchPublish(
         _ publish: consuming PendingPublish,
         bytes: Int,
@@ -432,7 +433,7 @@ struct CommandPipeline {
         lastRequest += 1
         // Several bursts fit into the window, so that a client that fills it keeps all stages busy.
         if case nil = answer, inBurst { bursts.add(lastRequest, longest: budget.publishes / 4, at: publish.started) }
-        publishes.add(publish, number: lastRequest, bytes: cost, answer: answer)
+        publishes.add(consume publish, number: lastRequest, bytes: cost, answer: answer)
         budget.spend(cost)
         stage = .publishes
     }
@@ -444,17 +445,18 @@ struct CommandPipeline {
         return !bursts.isEmpty
     }
 
-    /// Stores the answer to a publish. Returns false if there is no such publish in flight.
+    /// Stores the answer to a publish. Returns true if `nextPublish` now has one.
+    @inline(__always)
     mutating func answerPublish(_ request: UInt64, _ result: Result<Int, RequestError>) -> Bool {
         let isFailure = if case .failure = result { true } else { false }
         bursts.noteAnswer(to: request, isFailure: isFailure)
-        return publishes.answer(request, result)
+        return publishes.answer(request, result) && !bursts.holds(publishes.first) && publishes.isFirstAnswered
     }
 
     /// Removes the oldest publish in flight if it has been answered, and does not wait for the rest of its burst.
+    @inline(__always)
     mutating func nextPublish(_ budget: inout FlightBudget) -> (PendingPublish, Result<Int, RequestError>)? {
-        guard !bursts.holds(nextRequest - UInt64(publishes.count)), let (publish, answer, cost) = publishes.next()
-        else { return nil }
+        guard !bursts.holds(publishes.first), let (publish, answer, cost) = publishes.next() else { return nil }
         budget.refund(cost)
         if publishes.isEmpty { stage = .idle }
         return (publish, answer)

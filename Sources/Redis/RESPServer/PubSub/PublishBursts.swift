@@ -1,4 +1,3 @@
-import DequeModule
 import Primitives
 
 /// Keeps the replies to a long pipeline of publishes together, as Redis does, although their partitions answer at
@@ -17,8 +16,8 @@ struct PublishBursts {
     /// A slow partition delays the replies before its own for no longer than this, plus a tick.
     static let patience = Interval.milliseconds(20)
 
-    /// Oldest first.
-    private var bursts: Deque<Burst> = []
+    /// Oldest first. There are only a few.
+    private var bursts: [Burst] = []
     /// Unanswered publishes of the current input that are in no burst yet.
     private var open: Range<UInt64> = 0..<0
 
@@ -38,9 +37,11 @@ struct PublishBursts {
     }
 
     mutating func noteAnswer(to request: UInt64, isFailure: Bool) {
-        guard let row = bursts.firstIndex(where: { $0.requests.contains(request) }) else { return }
-        bursts[row].unanswered -= 1
-        if isFailure || bursts[row].unanswered == 0 { bursts.remove(at: row) }
+        for row in bursts.indices where bursts[row].requests.contains(request) {
+            bursts[row].unanswered -= 1
+            if isFailure || bursts[row].unanswered == 0 { bursts.remove(at: row) }
+            return
+        }
     }
 
     mutating func expire(at now: Instant) {

@@ -56,7 +56,7 @@ extension RESPConnection {
         if let answer, !pipeline.isPublishing {
             finish(publish, answer)
         } else {
-            expectAnswer(publish, bytes: command[2].count, answer)
+            expectAnswer(consume publish, bytes: command[2].count, answer)
         }
         return true
     }
@@ -95,7 +95,8 @@ extension RESPConnection {
         _ answer: Result<Int, RequestError>?
     ) {
         // The replies of a transaction are sent together anyway.
-        pipeline.launchPublish(publish, bytes: bytes, answer: answer, inBurst: mixedTransaction == nil, &shard.budget)
+        let inBurst = mixedTransaction == nil
+        pipeline.launchPublish(consume publish, bytes: bytes, answer: answer, inBurst: inBurst, &shard.budget)
         // In RESP3, a client gets its own message after the reply to its publish.
         if isSubscriber { holdMessages() }
     }
