@@ -15,7 +15,7 @@ struct CallList {
     private var excess: String?
 
     private mutating func add(_ call: consuming ServerCall) {
-        rooms += max(1, call.stepCount)
+        rooms += call.isStep ? 1 : max(1, call.stepCount)
         lists += call.listCount
         calls.append(call)
         if rooms > roomLimit {

@@ -44,14 +44,16 @@ package enum ServerAPI {
     }
 
     /// No field numbers are needed, because the server API only uses JSON.
+    ///
+    /// - Parameter name: that of a result. Nil for the name of its method.
     fileprivate static func write(
         _ outcome: Result<ServerResult, ClientError>,
-        as name: StaticString,
+        as name: StaticString?,
         _ fields: inout MessageWriter,
         _ out: inout ByteWriter
     ) {
         switch outcome {
-        case .success(let result): fields.message(name, 0, &out) { result.write(&$0, &$1) }
+        case .success(let result): fields.message(name ?? result.name, 0, &out) { result.write(&$0, &$1) }
         case .failure(let error): fields.message("error", 0, &out, error.write)
         }
     }
@@ -90,7 +92,7 @@ package enum ServerResult: Sendable {
     case erased(isComplete: Bool)
 
     /// The name of the result among the replies of a batch.
-    private var name: StaticString {
+    fileprivate var name: StaticString {
         switch self {
         case .publish, .schedule: "publish"
         case .changed(.edit, _, _, _): "message_edit"
@@ -130,9 +132,7 @@ package enum ServerResult: Sendable {
         case .broadcast(let outcomes):
             fields.list("responses", 0, outcomes, &out) { ServerAPI.write($0, as: "result", &$1, &$2) }
         case .batch(let outcomes), .pipeline(let outcomes):
-            fields.list("replies", 0, outcomes, &out) { outcome, fields, out in
-                ServerAPI.write(outcome, as: (try? outcome.get())?.name ?? "error", &fields, &out)
-            }
+            fields.list("replies", 0, outcomes, &out) { ServerAPI.write($0, as: nil, &$1, &$2) }
         case .history(let publications, let epoch, let offset):
             out.reserveCapacity(for: publications)
             fields.list("publications", 0, publications, &out) { publication, fields, out in

@@ -66,20 +66,18 @@ package enum ServerCall: Equatable, Sendable {
 
     /// The calls that this one consists of, in order. Each of them is one request to the broker, or to all nodes.
     package var steps: [ServerCall] {
-        var steps: [ServerCall] = []
-        steps.reserveCapacity(stepCount)
-        appendSteps(to: &steps)
-        return steps
+        switch self {
+        case .broadcast(let requests): requests.map { .publish($0) }
+        case .batch(let calls, _), .pipeline(let calls): ServerCall.areSteps(calls) ? calls : calls.flatMap(\.steps)
+        case .changes(let request): [.history(request)]
+        case .report(let call, let channel): [.sessions(call), .history(HistoryRequest(channel: channel))]
+        default: [self]
+        }
     }
 
-    private func appendSteps(to steps: inout [ServerCall]) {
-        switch self {
-        case .broadcast(let requests): for request in requests { steps.append(.publish(request)) }
-        case .batch(let calls, _), .pipeline(let calls): for call in calls { call.appendSteps(to: &steps) }
-        case .changes(let request): steps.append(.history(request))
-        case .report(let call, let channel): steps += [.sessions(call), .history(HistoryRequest(channel: channel))]
-        default: steps.append(self)
-        }
+    /// True for most batches. Their calls then need not be visited, which would copy each of them.
+    @inline(never) package static func areSteps(_ calls: [ServerCall]) -> Bool {
+        calls.indices.allSatisfy { calls[$0].isStep }
     }
 
     /// The call is its own only step.

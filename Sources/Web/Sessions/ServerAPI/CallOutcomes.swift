@@ -9,10 +9,8 @@ extension ServerCall {
         switch self {
         case .broadcast(let requests):
             return .success(.broadcast(requests.indices.map { _ in next().mapError { $0.error } }))
-        case .batch(let calls, _):
-            return .success(.batch(calls.map { $0.outcome(from: next).mapError { $0.error } }))
-        case .pipeline(let calls):
-            return .success(.pipeline(calls.map { $0.outcome(from: next).mapError { $0.error } }))
+        case .batch(let calls, _): return .success(.batch(ServerCall.replies(to: calls, from: next)))
+        case .pipeline(let calls): return .success(.pipeline(ServerCall.replies(to: calls, from: next)))
         case .changes:
             let history = next()
             guard case .success(.history(let publications, let epoch, let offset)) = history else { return history }
@@ -27,6 +25,13 @@ extension ServerCall {
             return .success(.report(report, published: offset))
         default: return next()
         }
+    }
+
+    private static func replies(to calls: [ServerCall], from next: () -> ServerCalls.Outcome)
+        -> [Result<ServerResult, ClientError>]
+    {
+        let areSteps = areSteps(calls)
+        return calls.indices.map { (areSteps ? next() : calls[$0].outcome(from: next)).mapError { $0.error } }
     }
 }
 

@@ -36,6 +36,13 @@ struct ServerCalls {
 
     /// A call of several steps. Each of them is one request to the broker.
     private final class Run {
+        /// A step that waits for the broker. With this, the answer to a publish need not copy its request.
+        struct Wait {
+            /// The approximate memory that the step holds while it is in flight.
+            let bytes: Int
+            let isImmediatePublish: Bool
+        }
+
         let call: ServerCall
         var steps: [ServerCall]
         let identity: Identity
@@ -45,6 +52,8 @@ struct ServerCalls {
         var groups: ArraySlice<Int>
         /// One for each step that has started. Nil until the broker has answered.
         var outcomes: [Outcome?] = []
+        /// Likewise. Nil once the step has its outcome.
+        var waits: [Wait?] = []
         var unanswered = 0
         /// The payloads of the unanswered steps.
         var unansweredBytes = 0
@@ -57,10 +66,13 @@ struct ServerCalls {
             self.identity = identity
             self.first = first
             switch call {
-            case .batch(let calls, isParallel: false), .pipeline(let calls): groups = calls.map { $0.stepCount }[...]
+            case .batch(let calls, isParallel: false), .pipeline(let calls):
+                let areSteps = ServerCall.areSteps(calls)
+                groups = calls.indices.map { areSteps ? 1 : calls[$0].stepCount }[...]
             default: groups = [steps.count]
             }
             outcomes.reserveCapacity(steps.count)
+            waits.reserveCapacity(steps.count)
         }
     }
 
@@ -119,11 +131,10 @@ struct ServerCalls {
     @inline(never) private mutating func take(_ answer: Answer, to number: UInt64, for run: Run) -> Outcome? {
         guard number >= run.first.command else { return nil }
         let row = Int(number - run.first.command)
-        guard row < run.outcomes.count, case .none = run.outcomes[row] else { return nil }
-        let step = run.steps[row]
-        run.outcomes[row] = answer.outcome(of: step)
+        guard row < run.waits.count, let wait = run.waits[row].take() else { return nil }
+        run.outcomes[row] = wait.isImmediatePublish ? answer.outcome(of: nil) : answer.outcome(of: run.steps[row])
         run.unanswered -= 1
-        run.unansweredBytes -= step.payloadBytes
+        run.unansweredBytes -= wait.bytes
         return advance(run)
     }
 
@@ -138,17 +149,14 @@ struct ServerCalls {
                 continue
             }
             let token = RequestToken(session: run.first.session, command: run.first.command + UInt64(row))
-            let step = run.steps[row]
             do {
-                if step.isImmediatePublish {
-                    try sender.send(step, by: run.identity, token)
-                } else {
-                    run.steps[row] = try sender.start(step, by: run.identity, token)
-                }
+                let wait = try start(row, of: run, token)
+                run.waits.append(wait)
                 run.outcomes.append(nil)
                 run.unanswered += 1
-                run.unansweredBytes += step.payloadBytes
+                run.unansweredBytes += wait.bytes
             } catch {
+                run.waits.append(nil)
                 run.outcomes.append(.failure(error))
             }
         }
@@ -157,17 +165,24 @@ struct ServerCalls {
             return nil
         }
         pending = .nothing
-        var outcomes = run.outcomes.makeIterator()
+        var row = 0
         return run.call.outcome {
-            guard case let outcome?? = outcomes.next() else { preconditionFailure("every step has an outcome") }
+            guard let outcome = run.outcomes[row].take() else { preconditionFailure("every step has an outcome") }
+            row += 1
             return outcome
         }
     }
-}
 
-extension ServerCall {
-    /// The approximate memory that a step holds while it is in flight.
-    fileprivate var payloadBytes: Int { 512 + messageBytes }
+    private mutating func start(_ row: Int, of run: Run, _ token: RequestToken) throws(Failure) -> Run.Wait {
+        let step = run.steps[row]
+        let wait = Run.Wait(bytes: 512 + step.messageBytes, isImmediatePublish: step.isImmediatePublish)
+        if wait.isImmediatePublish {
+            try sender.send(step, by: run.identity, token)
+        } else {
+            run.steps[row] = try sender.start(step, by: run.identity, token)
+        }
+        return wait
+    }
 }
 
 extension ServerCalls.Failure {
