@@ -4,11 +4,11 @@ struct ByteRun {
     typealias Block = SIMD16<UInt8>
     typealias Matches = SIMDMask<SIMD16<Int8>>
 
-    private let start: UnsafeRawPointer
+    let start: UnsafeRawPointer
     let count: Int
 
     @inline(__always)
-    private init(start: UnsafeRawPointer, count: Int) {
+    init(start: UnsafeRawPointer, count: Int) {
         self.start = start
         self.count = count
     }
@@ -17,6 +17,8 @@ struct ByteRun {
     init(_ buffer: UnsafeRawBufferPointer) {
         self.init(start: buffer.baseAddress ?? UnsafeRawPointer(("" as StaticString).utf8Start), count: buffer.count)
     }
+
+    @inline(__always) init(_ text: StaticString) { self.init(start: text.utf8Start, count: text.utf8CodeUnitCount) }
 
     @inline(__always) var buffer: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: start, count: count) }
 
@@ -100,8 +102,7 @@ struct ByteRun {
 
     @inline(__always) func equals(_ other: ByteRun) -> Bool { matches(other) { _ in 0 } }
 
-    @inline(__always)
-    func equals(_ text: StaticString) -> Bool { equals(ByteRun(start: text.utf8Start, count: text.utf8CodeUnitCount)) }
+    @inline(__always) func equals(_ text: StaticString) -> Bool { equals(ByteRun(text)) }
 
     /// Ignores the case of ASCII letters.
     @inline(never)

@@ -1,18 +1,31 @@
+import Primitives
+
 /// The date in HTTP's format, always in GMT (RFC 9110, 5.6.7): `Sun, 06 Nov 1994 08:49:37 GMT`. The text is only
 /// created once a second.
 package struct HTTPDate: Sendable {
     private var second = UInt64.max
     private var current = ""
+    private var field: [UInt8] = []
 
     package init() {}
 
     /// `seconds` since 1970.
     package mutating func text(at seconds: UInt64) -> String {
-        if seconds != second {
-            second = seconds
-            current = HTTPDate.text(seconds: seconds)
-        }
+        if seconds != second { move(to: seconds) }
         return current
+    }
+
+    /// Writes the line of a response that has the date.
+    package mutating func writeField(at seconds: UInt64, to out: inout ByteWriter) {
+        if seconds != second { move(to: seconds) }
+        out.writeRaw(field)
+    }
+
+    @inline(never)
+    private mutating func move(to seconds: UInt64) {
+        second = seconds
+        current = HTTPDate.text(seconds: seconds)
+        field = Array("Date: \(current)\r\n".utf8)
     }
 
     private static let weekdays = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"]

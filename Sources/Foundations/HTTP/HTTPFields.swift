@@ -1,5 +1,8 @@
 /// The header fields of a message. Names are compared without regard to ASCII case. Values are raw bytes without
 /// surrounding whitespace. They may contain bytes above 0x7F, but no control characters except tabs.
+///
+/// Most lookups are for missing fields, and are inlined as the test of one bit. What they use is not private, because
+/// other modules could not inline them otherwise.
 package struct HTTPFields: Sendable {
     /// The place of a field. Its value is between the colon and the start of the next line.
     private struct Line: BitwiseCopyable {
@@ -7,53 +10,45 @@ package struct HTTPFields: Sendable {
         let nameCount: Int
     }
 
-    /// The bytes of the message, and then a `Line` for each field and for the empty line. One allocation holds both.
-    private let storage: [UInt8]
+    /// The bytes of the message, then a `Line` for each field and for the empty line, and then unused space.
+    let storage: [UInt8]
+    /// The number of bytes that were kept of the message.
+    let messageCount: Int
     package let count: Int
-    /// The `signature` of each name. Most lookups are for missing fields, and end here.
-    private let signatures: UInt64
+    /// The `signature` of each name.
+    let signatures: UInt64
     /// Those that occur more than once.
-    private let repeats: UInt64
+    let repeats: UInt64
 
     /// Parses the fields of the head at the start of `message`, and keeps all of `message`.
-    init(_ message: ByteRun, _ outline: HTTPHeadScanner.Outline, limit: Int) throws(HTTPError) {
+    init(_ message: ByteRun, _ outline: HTTPHeadScanner.Outline, limit: Int, reusing spare: inout SpareHeads)
+        throws(HTTPError)
+    {
         let (count, stride) = (min(outline.fieldCount, limit), MemoryLayout<Line>.stride)
-        var failure: HTTPError? = outline.fieldCount > limit ? .tooManyHeaders(limit: limit) : nil
         var (signatures, repeats): (UInt64, UInt64) = (0, 0)
-        let size = message.count + (count + 1) * stride
-        storage = [UInt8](unsafeUninitializedCapacity: size) { buffer, initializedCount in
-            let target = UnsafeMutableRawBufferPointer(buffer)
+        var storage = spare.take(size: message.count + (count + 1) * stride)
+        let failure = storage.withUnsafeMutableBytes { target -> HTTPError? in
             target.copyMemory(from: message.buffer)
             var (start, place) = (outline.startLineEnd &+ 2, message.count)
             for _ in 0..<count {
                 let colon = message.endOfToken(from: start)
                 // Whitespace before the colon is refused here too, as RFC 9112, 5.1 requires.
                 guard colon > start, message[colon] == UInt8(ascii: ":") else {
-                    failure = Octet.isBlank(message[start]) ? .obsoleteFolding : .malformedHeader
-                    return
+                    return Octet.isBlank(message[start]) ? .obsoleteFolding : .malformedHeader
                 }
-                let signature = HTTPFields.signature(count: colon &- start, first: message[start])
+                let signature = HTTPFieldName(message.part(start, colon)).signature
                 (signatures, repeats) = (signatures | signature, repeats | signatures & signature)
                 target.storeBytes(of: Line(start: start, nameCount: colon &- start), toByteOffset: place, as: Line.self)
                 start = message.search(for: Octet.carriageReturn, from: colon) &+ 2
                 place &+= stride
             }
             target.storeBytes(of: Line(start: start, nameCount: 0), toByteOffset: place, as: Line.self)
-            initializedCount = size
+            return outline.fieldCount > limit ? .tooManyHeaders(limit: limit) : nil
         }
         if let failure { throw failure }
-        (self.count, self.signatures, self.repeats) = (count, signatures, repeats)
+        self.storage = storage
+        (messageCount, self.count, self.signatures, self.repeats) = (message.count, count, signatures, repeats)
     }
-
-    /// One bit, which few of the usual names share.
-    @inline(__always)
-    private static func signature(count: Int, first: UInt8) -> UInt64 { 1 &<< (count &* 13 &+ Int(first & 0x1F)) }
-
-    /// Returns a part of the message.
-    func bytes(_ range: Range<Int>) -> ArraySlice<UInt8> { storage[range] }
-
-    /// The number of bytes that were kept of the message.
-    @inline(__always) var messageCount: Int { storage.count &- (count &+ 1) &* MemoryLayout<Line>.stride }
 
     // MARK: Places
 
@@ -62,31 +57,32 @@ package struct HTTPFields: Sendable {
         bytes.load(Line.self, at: messageCount &+ index &* MemoryLayout<Line>.stride)
     }
 
-    private func value(at index: Int) -> Range<Int> {
-        storage.withRun { bytes in
-            let (field, next) = (line(index, in: bytes), line(index &+ 1, in: bytes))
-            return bytes.trimming(field.start &+ field.nameCount &+ 1, next.start &- 2)
-        }
-    }
-
-    /// Returns the index of the first field with this name, or of the next one after `last`. Inlined, so that the
-    /// signature of a literal is a constant.
     @inline(__always)
-    private func index(of name: String, after last: Int? = nil) -> Int? {
-        guard let first = name.utf8.first,
-            (last == nil ? signatures : repeats) & HTTPFields.signature(count: name.utf8.count, first: first) != 0
-        else { return nil }
-        return name.withRun { search(for: $0, from: (last ?? -1) &+ 1) }
+    private func range(ofValue index: Int, in bytes: ByteRun) -> Range<Int> {
+        let (field, next) = (line(index, in: bytes), line(index &+ 1, in: bytes))
+        return bytes.trimming(field.start &+ field.nameCount &+ 1, next.start &- 2)
     }
 
     @inline(never)
-    private func search(for name: ByteRun, from start: Int) -> Int? {
+    func value(at index: Int) -> ArraySlice<UInt8> { storage[storage.withRun { range(ofValue: index, in: $0) }] }
+
+    /// Returns the index of the first field with this name.
+    @inline(__always)
+    func index(of name: HTTPFieldName) -> Int? { signatures & name.signature == 0 ? nil : search(for: name, from: 0) }
+
+    @inline(__always)
+    func index(of name: HTTPFieldName, after last: Int) -> Int? {
+        repeats & name.signature == 0 ? nil : search(for: name, from: last &+ 1)
+    }
+
+    @inline(never)
+    func search(for name: HTTPFieldName, from start: Int) -> Int? {
         storage.withRun { bytes in
             var index = start
             while index < count {
                 let field = line(index, in: bytes)
-                if field.nameCount == name.count,
-                    bytes.part(field.start, field.start &+ name.count).equalsIgnoringCase(name)
+                if field.nameCount == name.text.count,
+                    bytes.part(field.start, field.start &+ field.nameCount).equalsIgnoringCase(name.text)
                 {
                     return index
                 }
@@ -97,18 +93,21 @@ package struct HTTPFields: Sendable {
     }
 
     /// Visits the elements of the list `name` from its first field on, until `isLast` returns true.
-    private func containsElement(of name: String, from first: Int, where isLast: (Range<Int>) -> Bool) -> Bool {
+    @inline(__always)
+    private func containsElement(of name: HTTPFieldName, from first: Int, where isLast: (Range<Int>, ByteRun) -> Bool)
+        -> Bool
+    {
         storage.withRun { bytes in
             let comma = ByteRun.Block(repeating: UInt8(ascii: ","))
             let lineEnd = ByteRun.Block(repeating: Octet.carriageReturn)
             var next: Int? = first
             while let field = next {
-                let value = value(at: field)
+                let value = range(ofValue: field, in: bytes)
                 var start = value.lowerBound
                 while start < value.upperBound {
                     let end = bytes.search(from: start) { ($0 .== comma) .| ($0 .== lineEnd) }
                     let element = bytes.trimming(start, end)
-                    if !element.isEmpty, isLast(element) { return true }
+                    if !element.isEmpty, isLast(element, bytes) { return true }
                     start = end &+ 1
                 }
                 next = index(of: name, after: field)
@@ -123,51 +122,54 @@ package struct HTTPFields: Sendable {
     package subscript(index: Int) -> (name: ArraySlice<UInt8>, value: ArraySlice<UInt8>) {
         precondition(index >= 0 && index < count, "there is such a field")
         let field = storage.withRun { line(index, in: $0) }
-        return (storage[field.start..<field.start + field.nameCount], storage[value(at: index)])
+        return (storage[field.start..<field.start + field.nameCount], value(at: index))
     }
 
-    @inline(__always) package func contains(_ name: String) -> Bool { index(of: name) != nil }
+    @inline(__always) package func contains(_ name: HTTPFieldName) -> Bool { index(of: name) != nil }
 
     /// Returns the first value of `name`.
     @inline(__always)
-    package func first(_ name: String) -> ArraySlice<UInt8>? {
+    package func first(_ name: HTTPFieldName) -> ArraySlice<UInt8>? {
         guard let found = index(of: name) else { return nil }
-        return storage[value(at: found)]
+        return value(at: found)
     }
 
     /// Returns the value of `name`, or nil unless it occurs exactly once.
     @inline(__always)
-    package func only(_ name: String) -> ArraySlice<UInt8>? {
+    package func only(_ name: HTTPFieldName) -> ArraySlice<UInt8>? {
         guard let found = index(of: name), index(of: name, after: found) == nil else { return nil }
-        return storage[value(at: found)]
+        return value(at: found)
     }
 
     /// Returns how often `name` occurs.
     @inline(__always)
-    package func count(of name: String) -> Int {
-        var (count, last): (Int, Int?) = (0, nil)
-        while let found = index(of: name, after: last) { (count, last) = (count &+ 1, found) }
+    package func count(of name: HTTPFieldName) -> Int {
+        var (count, next) = (0, index(of: name))
+        while let found = next { (count, next) = (count &+ 1, index(of: name, after: found)) }
         return count
     }
 
     /// Returns the first value of `name` as text, or nil if it is missing or not UTF-8.
     @inline(__always)
-    package func text(_ name: String) -> String? {
-        guard let value = first(name) else { return nil }
-        return String(validating: value, as: UTF8.self)
+    package func text(_ name: HTTPFieldName) -> String? {
+        guard let found = index(of: name) else { return nil }
+        return text(at: found)
     }
+
+    @inline(never) func text(at index: Int) -> String? { String(validating: value(at: index), as: UTF8.self) }
 
     /// Returns the elements of a comma-separated list, which may be spread over several fields (RFC 9110, 5.6.1). Empty
     /// elements are skipped.
     @inline(__always)
-    package func list(_ name: String) -> [ArraySlice<UInt8>] {
+    package func list(_ name: HTTPFieldName) -> [ArraySlice<UInt8>] {
         guard let found = index(of: name) else { return [] }
         return list(name, from: found)
     }
 
-    private func list(_ name: String, from first: Int) -> [ArraySlice<UInt8>] {
+    @inline(never)
+    func list(_ name: HTTPFieldName, from first: Int) -> [ArraySlice<UInt8>] {
         var elements: [ArraySlice<UInt8>] = []
-        _ = containsElement(of: name, from: first) { element in
+        _ = containsElement(of: name, from: first) { element, _ in
             elements.append(storage[element])
             return false
         }
@@ -176,32 +178,33 @@ package struct HTTPFields: Sendable {
 
     /// Returns true if the list `name` contains `token`, without regard to ASCII case.
     @inline(__always)
-    package func hasToken(_ token: String, in name: String) -> Bool {
+    package func hasToken(_ token: StaticString, in name: HTTPFieldName) -> Bool {
         guard let found = index(of: name) else { return false }
-        return token.withRun { hasToken($0, in: name, from: found) }
+        return hasToken(ByteRun(token), in: name, from: found)
     }
 
-    private func hasToken(_ token: ByteRun, in name: String, from first: Int) -> Bool {
-        storage.withRun { bytes in
-            containsElement(of: name, from: first) {
-                bytes.part($0.lowerBound, $0.upperBound).equalsIgnoringCase(token)
-            }
-        }
+    @inline(never)
+    func hasToken(_ token: ByteRun, in name: HTTPFieldName, from first: Int) -> Bool {
+        containsElement(of: name, from: first) { $1.part($0.lowerBound, $0.upperBound).equalsIgnoringCase(token) }
     }
 
     /// Returns the value of Content-Length, or nil if there is none.
     func contentLength() throws(HTTPError) -> Int? {
         guard let found = index(of: "content-length") else { return nil }
         guard index(of: "content-length", after: found) == nil else { throw .duplicateContentLength }
-        // 18 digits always fit into an integer. A list such as "5, 5" is refused.
-        let digits = value(at: found)
-        guard !digits.isEmpty, digits.count <= 18 else { throw .invalidContentLength }
-        var length = 0
-        for index in digits {
-            let digit = storage.withRun { $0[index] } &- UInt8(ascii: "0")
-            guard digit <= 9 else { throw .invalidContentLength }
-            length = length &* 10 &+ Int(digit)
+        let length = storage.withRun { bytes -> Int? in
+            // 18 digits always fit into an integer. A list such as "5, 5" is refused.
+            let digits = range(ofValue: found, in: bytes)
+            guard !digits.isEmpty, digits.count <= 18 else { return nil }
+            var length = 0
+            for index in digits {
+                let digit = bytes[index] &- UInt8(ascii: "0")
+                guard digit <= 9 else { return nil }
+                length = length &* 10 &+ Int(digit)
+            }
+            return length
         }
+        guard let length else { throw .invalidContentLength }
         return length
     }
 }

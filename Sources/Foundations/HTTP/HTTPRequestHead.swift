@@ -33,11 +33,11 @@ package struct HTTPRequestHead: Sendable {
     @inline(__always) package var minorVersion: Int { line.minorVersion }
     /// The path as it was sent, with percent-encoding. It begins with `/`, or is `*` in an OPTIONS request about the
     /// whole server.
-    @inline(__always) package var rawPath: ArraySlice<UInt8> { fields.bytes(line.path) }
+    @inline(__always) package var rawPath: ArraySlice<UInt8> { fields.storage[line.path] }
     /// The part after the first `?`, or nil if there is none.
     @inline(__always) package var rawQuery: ArraySlice<UInt8>? {
         guard let query = line.query else { return nil }
-        return fields.bytes(query)
+        return fields.storage[query]
     }
 
     /// The length of the body if it is short, and has arrived together with the head. Otherwise 0.
@@ -48,7 +48,7 @@ package struct HTTPRequestHead: Sendable {
 
     /// The whole body, unless it needs an `HTTPBodyReader`.
     @inline(__always) package var shortBody: ArraySlice<UInt8>? {
-        hasBody && shortBodyCount == 0 ? nil : fields.bytes(byteCount..<byteCount &+ shortBodyCount)
+        hasBody && shortBodyCount == 0 ? nil : fields.storage[byteCount..<byteCount &+ shortBodyCount]
     }
 
     /// True if another request may follow on this connection. HTTP/1.0 clients have to ask for this.

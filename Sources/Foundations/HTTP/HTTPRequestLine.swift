@@ -5,7 +5,7 @@ struct HTTPRequestLine: Sendable {
     let path: Range<Int>
     let query: Range<Int>?
     let method: HTTPMethod
-    private let isVersion1: Bool
+    let isVersion1: Bool
 
     var minorVersion: Int { isVersion1 ? 1 : 0 }
 

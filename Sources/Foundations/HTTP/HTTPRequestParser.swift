@@ -25,12 +25,19 @@ package struct HTTPRequestParser: Sendable {
     /// Returns the head at the start of `buffer`, or nil if it is not complete. Each call must pass all bytes of the
     /// unfinished head again.
     package mutating func parse(_ buffer: UnsafeRawBufferPointer) throws(HTTPError) -> HTTPRequestHead? {
+        var none = SpareHeads()
+        return try parse(buffer, reusing: &none)
+    }
+
+    package mutating func parse(_ buffer: UnsafeRawBufferPointer, reusing spare: inout SpareHeads) throws(HTTPError)
+        -> HTTPRequestHead?
+    {
         let buffer = ByteRun(buffer)
         guard let outline = try scanner.scan(buffer) else { return nil }
         let line = try HTTPRequestLine(buffer, end: outline.startLineEnd)
         let following = buffer.count - outline.byteCount
         let kept = outline.byteCount + (following <= HTTPRequestParser.shortBodyMax ? following : 0)
-        let fields = try HTTPFields(buffer.part(0, kept), outline, limit: headerLimit)
+        let fields = try HTTPFields(buffer.part(0, kept), outline, limit: headerLimit, reusing: &spare)
 
         let hosts = fields.count(of: "host")
         if hosts > 1 { throw .duplicateHost }

@@ -54,9 +54,7 @@ extension ByteWriter {
     @inline(never)
     package mutating func writeStatusLine(_ status: HTTPStatus) {
         writeLiteral("HTTP/1.1 ")
-        writeDecimal(UInt64(status.rawValue))
-        writeLiteral(" ")
-        writeText(status.phrase)
+        if let text = status.text { writeLiteral(text) } else { writeText("\(status.rawValue) \(status.phrase)") }
         writeLiteral("\r\n")
     }
 

@@ -34,7 +34,8 @@ package struct HTTPResponseParser: Sendable {
             code = code * 10 + UInt16(byte - UInt8(ascii: "0"))
         }
         guard code >= 100 else { throw .malformedStartLine }
-        let fields = try HTTPFields(buffer.part(0, outline.byteCount), outline, limit: headerLimit)
+        var none = SpareHeads()
+        let fields = try HTTPFields(buffer.part(0, outline.byteCount), outline, limit: headerLimit, reusing: &none)
         return HTTPResponseHead(
             status: HTTPStatus(code),
             fields: fields,

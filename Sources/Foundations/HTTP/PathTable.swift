@@ -20,9 +20,10 @@ package struct PathTable: Sendable {
     }
 
     /// Returns the position of the match, in the order of `append`.
-    package func firstMatch(of path: ArraySlice<UInt8>) -> Int? {
-        path.withRun { path in
-            text.withRun { text in
+    package func firstMatch(of head: HTTPRequestHead) -> Int? {
+        head.fields.storage.withRun { message in
+            let path = message.part(head.line.path.lowerBound, head.line.path.upperBound)
+            return text.withRun { text in
                 entries.firstIndex { entry in
                     (entry.isPrefix ? entry.count <= path.count : entry.count == path.count)
                         && path.part(0, entry.count).equals(text.part(entry.start, entry.start &+ entry.count))

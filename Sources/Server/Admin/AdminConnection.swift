@@ -117,7 +117,9 @@ final class AdminConnection: ChannelDuplexHandler {
             address: context.remoteAddress?.ipAddress ?? "",
             certificate: try? context.pipeline.syncOperations.handler(type: TLSHandler.self).peer
         )
-        let given = head.fields.text(AdminConnection.requestHeader.lowercased())?.prefix(AdminConnection.requestIDMax)
+        let given = HTTPFieldName.lend(AdminConnection.requestHeader, to: head.fields.text)?.prefix(
+            AdminConnection.requestIDMax
+        )
         requestID = String(given ?? "")
         if requestID.isEmpty { requestID = String(UInt64.random(in: 0...UInt64.max), radix: 16) }
         let id = requestID

@@ -64,6 +64,7 @@ package final class ClientEdge {
     /// For the bodies of messages on their way to the broker.
     var bodies = SlicePool()
     var date = HTTPDate()
+    var spareHeads = SpareHeads()
     var lastRequestAt: Instant?
     private var hasDeferredInput = false
 

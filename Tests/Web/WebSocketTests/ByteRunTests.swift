@@ -55,7 +55,11 @@ struct ByteRunTests {
         for path in ["/api", "/a/*", "/a/b", "/ws"] {
             table.append(String(path.prefix { $0 != "*" }), isPrefix: path.hasSuffix("*"))
         }
-        let found = ["/api", "/api/", "/a/b", "/a/", "/a", "/ws", "/WS"].map { table.firstMatch(of: ascii($0)[...]) }
+        let found = ["/api", "/api/", "/a/b", "/a/", "/a", "/ws", "/WS"].map { path in
+            var parser = HTTPRequestParser()
+            let head = ascii("GET \(path)?a HTTP/1.0\r\n\r\n").withUnsafeBytes { try? parser.parse($0) }
+            return head.flatMap(table.firstMatch)
+        }
         #expect(found == [0, nil, 1, 1, nil, 3, nil])
     }
 }

@@ -160,8 +160,28 @@ struct HTTPRequestTests {
     @Test("names of the same length and initial are told apart")
     func similarNames() throws {
         let fields = try #require(try parse(get("X-Api-Key: 1", "X-Real-IP: 2", "X-API-KEY: 3"))).fields
-        #expect(["x-api-key", "x-real-ip", "x-missing"].map { fields.count(of: $0) } == [2, 1, 0])
+        let counts = ["x-api-key", "X-Real-ip", "x-missing", ""].map { HTTPFieldName.lend($0, to: fields.count(of:)) }
+        #expect(counts == [2, 1, 0, 0])
         #expect(fields.only("x-api-key") == nil && fields.only("x-real-ip").map(Array.init) == ascii("2"))
+    }
+
+    @Test("a reused array shows nothing of its earlier request, and a head that is still kept does not change")
+    func reuse() throws {
+        var spare = SpareHeads()
+        func read(_ text: String) throws -> HTTPRequestHead {
+            var parser = HTTPRequestParser()
+            let parsed = try ascii(text).withUnsafeBytes { try parser.parse($0, reusing: &spare) }
+            let head = try #require(parsed)
+            spare.keep(arrayOf: head)
+            return head
+        }
+        let kept = try read(get("Cookie: first", "Content-Length: 6") + "secret")
+        _ = try read(get("Cookie: other", "Content-Length: 6") + "hidden")
+        let last = try read(get("Content-Length: 6"))
+        #expect(last.shortBody == nil && last.fields.count == 2 && !last.fields.contains("cookie"))
+        #expect(kept.fields.text("cookie") == "first" && kept.shortBody.map(Array.init) == ascii("secret"))
+        for _ in 0..<5000 { spare.keep(arrayOf: kept) }
+        #expect(spare.byteCount <= 256 << 10)
     }
 
     @Test("credentials are read by their scheme")
@@ -183,6 +203,9 @@ struct HTTPRequestTests {
         }
         var date = HTTPDate()
         #expect(date.text(at: 1) == "Thu, 01 Jan 1970 00:00:01 GMT" && date.text(at: 2).contains(":02 GMT"))
+        var field: [UInt8] = []
+        field.write { date.writeField(at: 3, to: &$0) }
+        #expect(field == ascii("Date: Thu, 01 Jan 1970 00:00:03 GMT\r\n"))
     }
 
     @Test("heads are bounded in bytes and headers")

@@ -219,7 +219,7 @@ struct ClientAdmission {
     /// The user whom a trusted proxy names.
     private var proxiedClaims: TokenClaims? {
         let header = edge.configuration.userHeader
-        guard !header.isEmpty, head.fields.count(of: header) == 1, let user = head.fields.first(header), !user.isEmpty,
+        guard !header.isEmpty, let user = HTTPFieldName.lend(header, to: head.fields.only), !user.isEmpty,
             ClientAdmission.isName(user, limit: edge.configuration.roomNameBytes - 1), request.isFromTrustedProxy
         else { return nil }
         var claims = TokenClaims()

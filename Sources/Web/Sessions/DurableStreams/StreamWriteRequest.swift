@@ -46,8 +46,9 @@ struct StreamWriteRequest {
     private func invalid(_ reason: String) -> StreamFailure { StreamFailure(.badRequest, reason) }
 
     private func field(_ name: String) throws(StreamFailure) -> ArraySlice<UInt8>? {
-        guard let value = fields.first(name.lowercased()) else { return nil }
-        guard value.count <= StreamCommand.fieldBytesMax, fields.count(of: name.lowercased()) == 1 else {
+        let (first, count) = HTTPFieldName.lend(name) { (fields.first($0), fields.count(of: $0)) }
+        guard let value = first else { return nil }
+        guard value.count <= StreamCommand.fieldBytesMax, count == 1 else {
             throw invalid("\(name) must occur once, with at most \(StreamCommand.fieldBytesMax) bytes")
         }
         return value

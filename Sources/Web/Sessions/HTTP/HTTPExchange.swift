@@ -89,7 +89,7 @@ final class HTTPExchange: APICaller {
 
     /// Releases the request and its handler, which refer back to this exchange.
     private func forgetRequest() {
-        request = nil
+        if let request = request.take() { edge.spareHeads.keep(arrayOf: request.head) }
         // Releasing nil is not free.
         if lease != nil { lease = nil }
         if pendingBody != nil { pendingBody = nil }
@@ -161,7 +161,7 @@ final class HTTPExchange: APICaller {
         }
         phase = .head
         do throws(HTTPError) {
-            guard let head = try parser.read(raw) else {
+            guard let head = try parser.read(raw, reusing: &edge.spareHeads) else {
                 return hold(raw.count - edge.configuration.httpHead) ? nil : raw.count
             }
             guard hold(head.byteCount - edge.configuration.httpHead) else { return raw.count }
@@ -277,13 +277,13 @@ final class HTTPExchange: APICaller {
         var body: [UInt8] = []
         body.reserveCapacity(reason.utf8.count + 64)
         ServerAPI.appendError(ClientError(code: UInt32(status.rawValue), message: reason), to: &body)
-        body.withUnsafeBytes { respond(status, headers: headers, type: "application/json", body: $0, closes: true) }
+        body.withUnsafeBytes { respond(status, headers: headers, body: $0, closes: true) }
     }
 
     /// Writes the status line, and the fields of every response: the date, and the page that may read it (CORS).
     func writeStartOfResponse(_ status: HTTPStatus, to request: HTTPRequest?, _ out: inout ByteWriter) {
         out.writeStatusLine(status)
-        out.writeField("Date", edge.date.text(at: edge.wall / 1000))
+        edge.date.writeField(at: edge.wall / 1000, to: &out)
         // Otherwise a cache could give a page the response to a request without an origin.
         guard let request, request.origin != nil || request.head.method == .get else { return }
         out.writeLiteral("Vary: Origin\r\n")
@@ -296,7 +296,7 @@ final class HTTPExchange: APICaller {
     func respond(
         _ status: HTTPStatus,
         headers: HTTPHeaders,
-        type: String,
+        type: String? = nil,
         body: UnsafeRawBufferPointer,
         closes: Bool = false
     ) {
@@ -307,7 +307,13 @@ final class HTTPExchange: APICaller {
             && !connection.stream.hasEnded && connection.admission != .refused && connection.admission != .passing
         var out = ByteWriter()
         writeStartOfResponse(status, to: request, &out)
-        if !body.isEmpty { out.writeField("Content-Type", type) }
+        if !body.isEmpty {
+            if let type {
+                out.writeField("Content-Type", type)
+            } else {
+                out.writeLiteral("Content-Type: application/json\r\n")
+            }
+        }
         if keepAlive, request?.head.minorVersion == 0 { out.writeLiteral("Connection: keep-alive\r\n") }
         if !headers.isEmpty { out.writeFields(headers) }
         out.writeEndOfResponse(status, body: body, keepAlive: keepAlive, omitsBody: request?.head.method == .head)

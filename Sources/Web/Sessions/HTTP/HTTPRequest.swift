@@ -184,9 +184,8 @@ final class HTTPRequest {
         return out.take()
     }
 
-    /// - Parameter type: the content type. It is only sent with a body.
-    func respond(_ status: HTTPStatus, headers: HTTPHeaders = [], type: String = "application/json", body: [UInt8] = [])
-    {
+    /// - Parameter type: the content type, unless that is JSON. It is only sent with a body.
+    func respond(_ status: HTTPStatus, headers: HTTPHeaders = [], type: String? = nil, body: [UInt8] = []) {
         body.withUnsafeBytes { respond(status, headers: headers, type: type, lent: $0) }
     }
 
@@ -194,14 +193,14 @@ final class HTTPRequest {
     func respond(
         _ status: HTTPStatus,
         headers: HTTPHeaders = [],
-        type: String = "application/json",
+        type: String? = nil,
         lent body: UnsafeRawBufferPointer
     ) {
         if isOpen { exchange.respond(status, headers: headers, type: type, body: body) }
     }
 
     /// Responds with an error of the endpoint's protocol, and counts it. The connection stays open.
-    func reject(_ status: HTTPStatus, headers: HTTPHeaders = [], type: String = "application/json", body: [UInt8]) {
+    func reject(_ status: HTTPStatus, headers: HTTPHeaders = [], type: String? = nil, body: [UInt8]) {
         guard isOpen else { return }
         edge.metrics.refusedByStatus[status.rawValue, default: 0] += 1
         respond(status, headers: headers, type: type, body: body)

@@ -23,13 +23,15 @@ final class HTTPRouter {
         for route in routes { paths.append(route.path, isPrefix: route.isPrefix) }
     }
 
-    private func route(for path: ArraySlice<UInt8>) -> HTTPRoute? {
-        if !prefixed.routes.isEmpty, let found = prefixed.index.longestMatch(of: path) { return prefixed.routes[found] }
-        return paths.firstMatch(of: path).map { routes[$0] }
+    private func route(for request: HTTPRequest) -> HTTPRoute? {
+        if !prefixed.routes.isEmpty, let found = prefixed.index.longestMatch(of: request.head.rawPath) {
+            return prefixed.routes[found]
+        }
+        return paths.firstMatch(of: request.head).map { routes[$0] }
     }
 
     func route(_ request: HTTPRequest) {
-        let (route, method) = (route(for: request.head.rawPath), request.head.method)
+        let (route, method) = (route(for: request), request.head.method)
         if let answer = route?.answerRefusal { request.answerRefusal = answer }
         guard admits(request, to: route), admitsPage(request), admitsHost(request) else { return }
         if method == .options { return answerOptions(request, route) }

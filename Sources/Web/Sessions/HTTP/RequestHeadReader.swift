@@ -5,7 +5,6 @@ import HTTP
 struct RequestHeadReader {
     private static let paths = ["/sse", "/ws", "/connection/", "/streams/"]
     private static let parameters = ["room=", "token=", "cf_connect=", "last_event_id=", "lastEventId="]
-    private static let headers = ["authorization", "last-event-id", "sec-websocket-protocol"]
 
     private let limit: Int
     private let roomBytes: Int
@@ -19,10 +18,12 @@ struct RequestHeadReader {
     }
 
     /// See `HTTPRequestParser.parse`.
-    mutating func read(_ raw: UnsafeRawBufferPointer) throws(HTTPError) -> HTTPRequestHead? {
+    mutating func read(_ raw: UnsafeRawBufferPointer, reusing spare: inout SpareHeads) throws(HTTPError)
+        -> HTTPRequestHead?
+    {
         if !isLarge {
             do throws(HTTPError) {
-                return try parser.parse(raw)
+                return try parser.parse(raw, reusing: &spare)
             } catch {
                 let isTooLarge = error == .headTooLarge(limit: limit) || error == .targetTooLong(limit: limit)
                 guard isTooLarge, RequestHeadReader.mayNameRooms(raw) else { throw error }
@@ -40,6 +41,7 @@ struct RequestHeadReader {
     }
 
     private static func roomBytes(in head: HTTPRequestHead) -> Int {
+        let headers: [HTTPFieldName] = ["authorization", "last-event-id", "sec-websocket-protocol"]
         var bytes = headers.reduce(0) { $0 + (head.fields.first($1)?.count ?? 0) }
         for pair in head.rawQuery?.split(separator: UInt8(ascii: "&")) ?? [] {
             if parameters.contains(where: { pair.starts(with: $0.utf8) }) { bytes += pair.count + 1 }

@@ -22,10 +22,13 @@ package struct ForwardedHeaders: Sendable {
 
     package func select(from head: HTTPRequestHead) -> List {
         let fields = head.fields
-        return passed.filter { fields.count(of: $0) > 0 }.map { name in
-            guard fields.count(of: name) > 1 else { return (name, fields.text(name) ?? "") }
-            // A proxy may have added its own header after the client's.
-            return (name, fields.list(name).map { String(decoding: $0, as: UTF8.self) }.joined(separator: ", "))
+        return passed.compactMap { text in
+            HTTPFieldName.lend(text) { name in
+                guard fields.contains(name) else { return nil }
+                guard fields.count(of: name) > 1 else { return (text, fields.text(name) ?? "") }
+                // A proxy may have added its own header after the client's.
+                return (text, fields.list(name).map { String(decoding: $0, as: UTF8.self) }.joined(separator: ", "))
+            }
         }
     }
 
