@@ -65,7 +65,8 @@ package enum FrameWriter {
     @inline(__always)
     package static func frame(_ opcode: Opcode, expecting size: Int = 0, _ body: (inout ByteWriter) -> Void) -> [UInt8]
     {
-        var out = size > longestStaged ? ByteWriter(capacity: size + maxHeaderSize) : ByteWriter()
+        var out = ByteWriter()
+        if size > longestStaged { out.reserve(size + maxHeaderSize) }
         out.write(UInt32(0))
         body(&out)
         return finish(opcode, &out)
@@ -75,16 +76,19 @@ package enum FrameWriter {
     private static func finish(_ opcode: Opcode, _ out: inout ByteWriter) -> [UInt8] {
         let length = out.count - 4
         guard length > 0 else { return [] }
-        let header = FrameHeader(opcode, length: length, isFinal: true, mask: nil)
-        guard header.count <= 4 else {
-            withUnsafeBytes(of: header.octets) { out.bytes.replaceSubrange(..<4, with: $0[..<header.count]) }
+        guard length <= 0xFFFF else {
+            var header: [UInt8] = []
+            appendHeader(opcode, length: length, to: &header)
+            out.bytes.replaceSubrange(..<4, with: header)
             return out.take()
         }
-        let unused = 4 - header.count
-        let octets = withUnsafeBytes(of: header.octets) { UInt32(littleEndian: $0.loadUnaligned(as: UInt32.self)) }
-        out.overwrite(octets &<< (8 * unused), at: 0)
-        return unused == 0
-            ? out.take() : out.withUnsafeBytes { [UInt8](UnsafeRawBufferPointer(rebasing: $0[unused...])) }
+        let first = UInt32(0x80 | opcode.rawValue)
+        guard length <= 125 else {
+            out.overwrite((first << 24 | 126 << 16 | UInt32(length)).byteSwapped, at: 0)
+            return out.take()
+        }
+        out.overwrite((first << 8 | UInt32(length)).byteSwapped, at: 0)
+        return out.withUnsafeBytes { [UInt8](UnsafeRawBufferPointer(rebasing: $0[2...])) }
     }
 
     /// Returns a server's complete data frame with a compressed payload, or nil if compression gains too little.

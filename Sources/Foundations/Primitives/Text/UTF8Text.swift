@@ -4,20 +4,17 @@ package enum UTF8Text {
     package static func isValid(_ bytes: UnsafeRawBufferPointer) -> Bool {
         let count = bytes.count
         var index = 0
+        func word(at offset: Int) -> UInt64 { bytes.loadUnaligned(fromByteOffset: offset, as: UInt64.self) }
+        func isASCII(_ word: UInt64) -> Bool { word & 0x8080_8080_8080_8080 == 0 }
         while index < count {
-            if index &+ 32 <= count {
-                let block = bytes.loadUnaligned(fromByteOffset: index, as: SIMD4<UInt64>.self)
-                if block & 0x8080_8080_8080_8080 == SIMD4(repeating: 0) {
-                    index &+= 32
-                    continue
-                }
-            }
-            if index &+ 8 <= count,
-                bytes.loadUnaligned(fromByteOffset: index, as: UInt64.self) & 0x8080_8080_8080_8080 == 0
+            while index &+ 32 <= count,
+                isASCII(word(at: index) | word(at: index &+ 8) | word(at: index &+ 16) | word(at: index &+ 24))
             {
-                index &+= 8
-                continue
+                index &+= 32
             }
+            while index &+ 8 <= count, isASCII(word(at: index)) { index &+= 8 }
+            // The last word may overlap the bytes that are checked already.
+            if index == count || count >= 8 && index &+ 8 > count && isASCII(word(at: count &- 8)) { return true }
             let length = sequenceLength(in: bytes, at: index)
             if length == 0 { return false }
             index &+= length

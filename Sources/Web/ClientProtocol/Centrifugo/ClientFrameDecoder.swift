@@ -172,89 +172,105 @@ package struct ClientFrameDecoder {
             throw .notAnObject(at: start)
         }
         count += 1
-        var command = CommandReader(limits: limits)
+        var (command, method) = (CommandReader(limits: limits), ClientCommand.Method.pong)
         do throws(JSONError) {
-            try reader.object { (reader, name) throws(JSONError) in try command.member(name, &reader) }
+            try reader.object { (reader, name) throws(JSONError) in try command.member(name, &reader, &method) }
         } catch {
-            let rest = UnsafeRawBufferPointer(rebasing: raw[start...])
-            let broken = BrokenCommand(rest, JSONError(error.kind, at: error.position - start))
-            position = start + broken.length
-            return broken.command
+            return skipBroken(raw, from: start, error)
         }
         position = reader.scanner.position
         roomBytes = command.roomBytes
-        return command.finish(isBad: reader.isBad)
+        guard command.isValid(isBad: reader.isBad) else { return command.refusal(isBad: reader.isBad) }
+        return ClientCommand(id: command.id, method: consume method)
+    }
+
+    @inline(never)
+    private mutating func skipBroken(_ raw: UnsafeRawBufferPointer, from start: Int, _ error: JSONError) -> ClientCommand {
+        let rest = UnsafeRawBufferPointer(rebasing: raw[start...])
+        let broken = BrokenCommand(rest, JSONError(error.kind, at: error.position - start))
+        position = start + broken.length
+        return broken.command
     }
 }
 
-/// A command whose members are being read.
+/// A command whose members are being read. Its method is kept apart, so that the reader holds no references.
 private struct CommandReader {
     let limits: ClientProtocolLimits
-    private var id: UInt64 = 0
+    private var number: UInt32 = 0
     private var hasMembers = false
-    private var method = ClientCommand.Method.pong
-    private var hasMethod = false
-    private var isRepeated = false
+    private var methods = 0
+    /// The last method is `send`.
+    private var isMessage = false
     /// See `ClientProtocolLimits.roomBytes`.
     private(set) var roomBytes = 0
 
     init(limits: ClientProtocolLimits) { self.limits = limits }
 
-    mutating func member(_ name: MemberName, _ reader: inout FieldReader) throws(JSONError) {
+    var id: UInt32 { isMessage ? 0 : number }
+
+    @inline(__always)
+    mutating func member(_ name: MemberName, _ reader: inout FieldReader, _ method: inout ClientCommand.Method)
+        throws(JSONError)
+    {
         if try reader.skipNull() { return }
         hasMembers = true
         switch name {
-        case "id": id = try reader.number(limit: UInt64(UInt32.max))
-        case "publish": set(.publish(try PublishRequest.read(&reader, limits: limits)))
-        case "connect": set(.connect(try connect(&reader)))
+        case "id":
+            number = UInt32(try reader.number(limit: UInt64(UInt32.max)))
+            return
+        case "publish": method = .publish(try PublishRequest.read(&reader, limits: limits))
+        default:
+            guard let other = try otherMethod(name, &reader) else { return try reader.skip() }
+            method = other
+        }
+        methods += 1
+        isMessage = "send" ~= name
+    }
+
+    /// Returns nil if the name is unknown.
+    @inline(never)
+    private mutating func otherMethod(_ name: MemberName, _ reader: inout FieldReader) throws(JSONError)
+        -> ClientCommand.Method?
+    {
+        switch name {
+        case "connect": return .connect(try connect(&reader))
         case "subscribe":
             var request = SubscribeRequest()
             try subscribe(&reader, into: &request)
             requireChannel(request.channel, &reader)
-            set(.subscribe(request))
-        case "unsubscribe": set(.unsubscribe(channel: try onlyChannel(&reader)))
-        case "history": set(.history(try history(&reader)))
-        case "presence": set(try presence(&reader))
-        case "presence_stats": set(.presenceStats(channel: try onlyChannel(&reader)))
+            return .subscribe(consume request)
+        case "unsubscribe": return .unsubscribe(channel: try onlyChannel(&reader))
+        case "history": return .history(try history(&reader))
+        case "presence": return try presence(&reader)
+        case "presence_stats": return .presenceStats(channel: try onlyChannel(&reader))
         case "rpc":
             let (method, data) = try rpc(&reader)
-            set(.rpc(method: method, data: data))
-        case "send": set(.send(data: try rpc(&reader).data))
+            return .rpc(method: method, data: data)
+        case "send": return .send(data: try rpc(&reader).data)
         case "refresh":
             let token = try token(&reader).token
             roomBytes = token.count
-            set(.refresh(token: token))
+            return .refresh(token: token)
         case "sub_refresh":
             let (channel, token) = try token(&reader)
             requireChannel(channel, &reader)
-            set(.subRefresh(channel: channel, token: token))
+            return .subRefresh(channel: channel, token: token)
         case "ping":
             try reader.object { (reader, _) throws(JSONError) in try reader.skip() }
-            set(.ping)
-        case "ack": set(try acknowledge(&reader, isNegative: false))
-        case "nack": set(try acknowledge(&reader, isNegative: true))
-        default: try reader.skip()
+            return .ping
+        case "ack": return try acknowledge(&reader, isNegative: false)
+        case "nack": return try acknowledge(&reader, isNegative: true)
+        default: return nil
         }
     }
 
-    @inline(__always)
-    private mutating func set(_ new: consuming ClientCommand.Method) {
-        if hasMethod { isRepeated = true }
-        hasMethod = true
-        method = new
-    }
+    /// A command without members is a pong.
+    func isValid(isBad: Bool) -> Bool { !hasMembers || !isBad && methods == 1 && (isMessage || number > 0) }
 
-    @inline(__always)
-    consuming func finish(isBad: Bool) -> ClientCommand {
-        guard hasMembers else { return ClientCommand(id: 0, method: .pong) }
-        let id = UInt32(id)
-        if case .send = method {
-            return ClientCommand(id: 0, method: isBad || isRepeated ? .invalid(.badRequest) : method)
-        }
-        guard id > 0 else { return .missingID }
-        if isBad || isRepeated { return ClientCommand(id: id, method: .invalid(.badRequest)) }
-        guard hasMethod else { return ClientCommand(id: id, method: .invalid(.methodNotFound)) }
-        return ClientCommand(id: id, method: method)
+    @inline(never)
+    func refusal(isBad: Bool) -> ClientCommand {
+        guard isMessage || number > 0 else { return .missingID }
+        return ClientCommand(id: id, method: .invalid(isBad || methods > 1 ? .badRequest : .methodNotFound))
     }
 
     private func requireChannel(_ channel: ArraySlice<UInt8>, _ reader: inout FieldReader) {

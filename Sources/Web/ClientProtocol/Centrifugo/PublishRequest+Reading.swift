@@ -7,6 +7,7 @@ extension PublishRequest {
 
     /// Reads a publish of the client protocol. It is invalid without a channel, or without exactly one of `data` and
     /// `b64data`, unless it removes a key.
+    @inline(__always)
     static func read(_ reader: inout FieldReader, limits: ClientProtocolLimits) throws(JSONError) -> PublishRequest {
         var request = PublishRequest()
         var payload = PayloadFields()
@@ -23,10 +24,11 @@ extension PublishRequest {
         payload.assign(to: &request, limits.base64JSON)
         request.finish(type: type)
         if request.channel.isEmpty || payload.problem != nil && !request.isRemoval { reader.isBad = true }
-        return request
+        return consume request
     }
 
     /// Only with the type 1 do `key` and `removed` count.
+    @inline(__always)
     mutating func finish(type: UInt64) {
         if type == 1 { key = key ?? [] } else { (key, isRemoval) = (nil, false) }
         if type > 1 { unsupported.append("type") }

@@ -10,9 +10,8 @@ struct Attribution {
     /// Corrects what a client says about itself, in its tags and in its payload.
     ///
     /// - Parameter client: the id of the connection, here and below.
-    @inline(__always)
     func correct(_ request: inout PublishRequest, client: @autoclosure () -> [UInt8]) {
-        if request.mayHaveOptions, !request.tags.isEmpty, reachesPusherClients(request) {
+        if !request.tags.isEmpty, reachesPusherClients(request) {
             request.tags =
                 isTrusted(in: RoomName(request.channel))
                 ? PusherEvent.withoutSender(request.tags)
@@ -23,7 +22,7 @@ struct Attribution {
 
     /// Redis mode cannot carry the sender outside the payload, so the payload itself is corrected there.
     func correctPayload(of request: inout PublishRequest) {
-        guard !edge.namesSenders, edge.correctsNames, !request.isBinary, !identity.isBackend else { return }
+        guard edge.correctsPayloads, !request.isBinary, !identity.isBackend else { return }
         request.data = PlainAttribution.correct(request.data, user: identity.user[...], room: request.channel)
     }
 
@@ -69,4 +68,6 @@ struct Attribution {
 extension ClientEdge {
     /// Whether clients are kept from choosing the name in their messages.
     var correctsNames: Bool { knowsUsers || configuration.deniesByDefault }
+    /// Whether that has to be done in the payload.
+    var correctsPayloads: Bool { !namesSenders && correctsNames }
 }

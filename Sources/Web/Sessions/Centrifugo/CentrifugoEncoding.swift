@@ -10,7 +10,7 @@ struct CentrifugoEncoding: PushEncoding {
     var name: String { format == .json ? "json" : "protobuf" }
     var batchesMessages: Bool { true }
 
-    func append(_ publication: RoomPublication, to out: inout ByteWriter) {
+    func append(_ publication: borrowing RoomPublication, to out: inout ByteWriter) {
         let outgoing = tagged(publication.outgoing, withAttempt: publication.tagsAttempt)
         PushEncoder.appendPublication(channel: publication.room, outgoing, as: format, to: &out)
     }

@@ -34,13 +34,13 @@ struct PublishCommands: CommandHandler {
 
     func publish(_ id: UInt32, _ request: PublishRequest, mode: TableCall.KeyMode = .any, reply form: Reply = .command)
     {
-        var request = request
-        do throws(ClientError) {
-            try prepare(&request)
-        } catch {
-            return reply(id, error)
-        }
         let token = RequestToken(session: session.id, command: UInt64(id) | form.tag)
+        // Only a request that may have to be changed is copied.
+        guard request.mayHaveOptions || edge.correctsPayloads else { return admit(id, request, mode, token) }
+        do { admit(id, try prepared(request), mode, token) } catch { reply(id, error) }
+    }
+
+    private func admit(_ id: UInt32, _ request: PublishRequest, _ mode: TableCall.KeyMode, _ token: RequestToken) {
         guard session.gate.mayAskHook(toPublishIn: RoomName(request.channel)) else {
             do { accept(id, request, try session.gate.admit(publishing: request), mode, token) } catch {
                 reply(id, error.error)
@@ -50,6 +50,7 @@ struct PublishCommands: CommandHandler {
         askHook(id, request, mode, token)
     }
 
+    @inline(never)
     private func askHook(_ id: UInt32, _ request: PublishRequest, _ mode: TableCall.KeyMode, _ token: RequestToken) {
         session.gate.publish(request) { decision in
             switch decision {
@@ -75,7 +76,9 @@ struct PublishCommands: CommandHandler {
     }
 
     /// Gives the request the form that the publish hook should see.
-    private func prepare(_ request: inout PublishRequest) throws(ClientError) {
+    @inline(never)
+    private func prepared(_ request: PublishRequest) throws(ClientError) -> PublishRequest {
+        var request = request
         guard request.unsupported.isEmpty else {
             throw PublishRequest.refusal(of: request.unsupported.map(\.description))
         }
@@ -85,6 +88,7 @@ struct PublishCommands: CommandHandler {
         }
         session.gate.attribution.correct(&request, client: session.connectionID)
         if request.key != nil, let rules = tableRules(of: request) { request.key = try rowKey(of: request, rules) }
+        return request
     }
 
     private func submit(_ request: PublishRequest, _ pass: RoomPass, _ mode: TableCall.KeyMode, _ token: RequestToken)

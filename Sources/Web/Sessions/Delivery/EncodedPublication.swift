@@ -5,7 +5,7 @@ import Primitives
 import Rooms
 
 /// A publication and its frames, which are encoded once per form and only when needed.
-struct EncodedPublication {
+struct EncodedPublication: ~Copyable {
     let room: HubRoomID
     /// Set its attempt before encoding a frame.
     var message: RoomPublication

@@ -221,6 +221,7 @@ final class PublicationDispatcher {
         }
     }
 
+    @inline(__always)
     private func encode(_ publication: Publication, _ room: HubRoomID, _ record: RoomRecord, maySkip: Bool = true)
         -> EncodedPublication
     {
@@ -231,15 +232,17 @@ final class PublicationDispatcher {
             ids: &messageIDs,
             writeLimit: maySkip ? max(context.configuration.writeLimit, context.configuration.maxSize) : .max
         )
-        if let tracer, !encoded.isSkipped { encoded.traceNumber = tracer.number(publication, in: record) }
-        if record.hasDeltas, !encoded.isSkipped {
-            let key = deltas.key(in: room, offset: encoded.message.isStored ? publication.offset : nil)
-            encoded.deltaFrames = DeltaFrames(
-                encoded,
-                key: encoded.message.isStored && publication.mayBeMarker ? .marker : key
-            )
-        }
+        if tracer != nil || record.hasDeltas, !encoded.isSkipped { annotate(&encoded, publication, record) }
         return encoded
+    }
+
+    @inline(never)
+    private func annotate(_ encoded: inout EncodedPublication, _ publication: Publication, _ record: RoomRecord) {
+        if let tracer { encoded.traceNumber = tracer.number(publication, in: record) }
+        guard record.hasDeltas else { return }
+        let isStored = encoded.message.isStored
+        let key = deltas.key(in: encoded.room, offset: isStored ? publication.offset : nil)
+        encoded.deltaFrames = DeltaFrames(encoded, key: isStored && publication.mayBeMarker ? .marker : key)
     }
 
     /// Delivers messages to a session that is catching up, or that acknowledges them.

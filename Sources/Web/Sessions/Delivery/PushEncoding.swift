@@ -13,7 +13,7 @@ protocol PushEncoding: Hashable {
     /// A WebSocket frame may hold several messages.
     var batchesMessages: Bool { get }
 
-    func append(_ publication: RoomPublication, to out: inout ByteWriter)
+    func append(_ publication: borrowing RoomPublication, to out: inout ByteWriter)
     func append(_ loss: MessageLoss, to out: inout ByteWriter)
 }
 
@@ -22,7 +22,7 @@ extension PushEncoding {
 }
 
 /// A publication as a `PushEncoding` sees it.
-struct RoomPublication {
+struct RoomPublication: ~Copyable {
     let room: ArraySlice<UInt8>
     let epoch: UInt64
     let publication: Publication

@@ -11,7 +11,7 @@ final class DeltaFrames {
     private var publication: Publication
     private var frames: [(form: UInt16, followsPrevious: Bool, bytes: [UInt8])] = []
 
-    init(_ encoded: EncodedPublication, key: DeltaKey) {
+    init(_ encoded: borrowing EncodedPublication, key: DeltaKey) {
         self.key = key
         room = encoded.message.room
         isDeflated = encoded.isDeflated

@@ -7,7 +7,7 @@ struct EventEncoding: PushEncoding {
     var format: ClientFormat { .json }
     var name: String { "events" }
 
-    func append(_ publication: RoomPublication, to out: inout ByteWriter) {
+    func append(_ publication: borrowing RoomPublication, to out: inout ByteWriter) {
         EventEncoder.appendPublication(publication.outgoing, room: publication.room, to: &out)
     }
 

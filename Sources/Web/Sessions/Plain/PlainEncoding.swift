@@ -11,7 +11,7 @@ struct PlainEncoding: PushEncoding {
     var format: ClientFormat { .json }
     var name: String { "plain" }
 
-    func append(_ publication: RoomPublication, to out: inout ByteWriter) {
+    func append(_ publication: borrowing RoomPublication, to out: inout ByteWriter) {
         var body = publication.body
         if let sender = body.sender, body.isJSON, !PusherApp.isOwn(user: sender.user, room: publication.room) {
             body.payload = PlainAttribution.correct(body.payload, user: sender.user, room: publication.room)

@@ -11,7 +11,7 @@ struct PusherEncoding: PushEncoding {
     var format: ClientFormat { .json }
     var name: String { "pusher" }
 
-    func append(_ publication: RoomPublication, to out: inout ByteWriter) {
+    func append(_ publication: borrowing RoomPublication, to out: inout ByteWriter) {
         let body = publication.body
         let sender = body.sender.map { (user: $0.user, client: $0.client) }
         var outgoing = publication.outgoing
