@@ -58,8 +58,8 @@ extension Harness {
             switch command.method {
             case .invalid: isValid = false
             case .rpc(let method, let data): _ = try? BuiltInCall(method, data, limits: ClientProtocolLimits())
-            case .publish(let request) where !request.tags.isEmpty:
-                precondition(request.tags.withUnsafeBytes(PayloadForm.isJSON), "tags are stored as JSON")
+            case .publish where !command.publish.tags.isEmpty:
+                precondition(command.publish.tags.withUnsafeBytes(PayloadForm.isJSON), "tags are stored as JSON")
             default: break
             }
         }

@@ -69,10 +69,7 @@ struct ClientFrameDecoderTests {
             return false
         }
         #expect(try rejects(2) && rejects(3) && rejects(66) && !rejects(0) && !rejects(1) && !rejects(64))
-        guard
-            case .publish(let publish) = try decodeOne(#"{"id":1,"publish":{"channel":"a","data":1,"delta":true}}"#)
-                .method
-        else { throw JSONError(.unexpectedEnd, at: 0) }
+        let publish = try decodeOne(#"{"id":1,"publish":{"channel":"a","data":1,"delta":true}}"#).publish
         #expect(publish.unsupported.map(\.description) == ["delta"])
     }
 
@@ -90,11 +87,20 @@ struct ClientFrameDecoderTests {
         expected.producer = ProducerField(id: slice("p"), epoch: 2, sequence: 9)
         expected.timeToLive = 1500
         expected.tags = slice(#"{"a": "b"}"#)
-        #expect(command == ClientCommand(id: 3, method: .publish(expected)))
+        #expect(command == ClientCommand(id: 3, method: .publish, publish: expected))
 
-        guard case .publish(let binary) = try decodeOne(#"{"id":3,"publish":{"channel":"r","b64data":"AP8="}}"#).method
-        else { throw JSONError(.unexpectedEnd, at: 0) }
+        let binary = try decodeOne(#"{"id":3,"publish":{"channel":"r","b64data":"AP8="}}"#).publish
         #expect(binary.isBinary && Array(binary.data) == [0x00, 0xFF])
+    }
+
+    @Test("a copy of a publish keeps its members when the original changes, and a refused one leaves none behind")
+    func publishCopies() throws {
+        var request = try decodeOne(#"{"id":1,"publish":{"channel":"a","data":1,"ttl_ms":5}}"#).publish
+        let copy = request
+        request.timeToLive = 0
+        #expect(copy.timeToLive == 5 && request == PublishRequest(channel: slice("a"), json: slice("1")))
+        let refused = try decodeOne(#"{"id":1,"publish":{"channel":"a","ttl_ms":5}}"#)
+        #expect(refused == ClientCommand(id: 1, method: .invalid(.badRequest)))
     }
 
     @Test("the other methods")
@@ -253,7 +259,8 @@ struct ClientFrameDecoderTests {
             var decoder = ClientFrameDecoder(mutant[...])
             while let command = try? decoder.next() {
                 decoded += 1
-                if case .publish(let publish) = command.method {
+                if case .publish = command.method {
+                    let publish = command.publish
                     #expect(FieldReader.isChannel(publish.channel, limit: 255))
                     if !publish.isBinary { #expect(throws: Never.self) { try validate(Array(publish.data)) } }
                 }

@@ -24,7 +24,7 @@ import Testing
         #expect(try ServerAPI.decodePublish(slice(body)) == expected)
         #expect(
             try decodeOne(#"{"Id":2.0,"rpc":null,"Publish":\#(body)}"#)
-                == ClientCommand(id: 2, method: .publish(expected))
+                == ClientCommand(id: 2, method: .publish, publish: expected)
         )
     }
 

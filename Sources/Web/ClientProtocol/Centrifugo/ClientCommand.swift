@@ -3,15 +3,16 @@ import Primitives
 /// A command of the Centrifugo client protocol v2. Its byte slices share the frame's storage, so copy whatever has to
 /// outlive the frame.
 package struct ClientCommand: Equatable, Sendable {
-    /// Requests that are larger than a publish are indirect, because a command is passed on many times.
-    package enum Method: Equatable, Sendable {
+    /// Indirect, because requests are large, and a command is passed on many times.
+    package indirect enum Method: Equatable, Sendable {
         /// The empty command `{}`, which answers the server's ping.
         case pong
-        indirect case connect(ConnectRequest)
-        indirect case subscribe(SubscribeRequest)
+        case connect(ConnectRequest)
+        case subscribe(SubscribeRequest)
         case unsubscribe(channel: ArraySlice<UInt8>)
-        case publish(PublishRequest)
-        indirect case history(HistoryRequest)
+        /// Its request is in `ClientCommand.publish`.
+        case publish
+        case history(HistoryRequest)
         case presence(channel: ArraySlice<UInt8>, PageRequest = PageRequest())
         case presenceStats(channel: ArraySlice<UInt8>)
         case rpc(method: ArraySlice<UInt8>, data: ArraySlice<UInt8>)
@@ -22,25 +23,27 @@ package struct ClientCommand: Equatable, Sendable {
         /// A ping from the client, answered with an empty result. SDKs of protocol v2 no longer send it.
         case ping
         /// Our extension: the client has processed everything up to `position`.
-        indirect case acknowledge(channel: ArraySlice<UInt8>, position: StreamPosition)
+        case acknowledge(channel: ArraySlice<UInt8>, position: StreamPosition)
         /// Our extension: the client failed to process the message at `position`, and has processed all before it.
-        indirect case refuse(channel: ArraySlice<UInt8>, position: StreamPosition, reason: ArraySlice<UInt8>)
+        case refuse(channel: ArraySlice<UInt8>, position: StreamPosition, reason: ArraySlice<UInt8>)
         /// A malformed command. Reply with the error. `id` is 0 if it has no usable one.
-        indirect case invalid(ClientError)
+        case invalid(ClientError)
     }
 
     /// The maximum length of the reason in a `nack`, in bytes.
     static let reasonLimit = 1024
 
     /// The number that the reply repeats. 0 for `pong` and `send`.
-    package let id: UInt32
-    package let method: Method
+    package internal(set) var id: UInt32 = 0
+    package internal(set) var method = Method.pong
+    /// Empty for other methods. It is decoded in place, because it is the most frequent request by far.
+    package internal(set) var publish = PublishRequest()
 
     /// The channel that the command is about, if any.
     package var channel: ArraySlice<UInt8>? {
         switch method {
         case .subscribe(let request): request.channel
-        case .publish(let request): request.channel
+        case .publish: publish.channel
         case .history(let request): request.channel
         case .unsubscribe(let channel), .presence(let channel, _), .presenceStats(let channel),
             .subRefresh(let channel, _),
@@ -52,6 +55,8 @@ package struct ClientCommand: Equatable, Sendable {
 }
 
 extension ClientCommand {
+    /// For `ClientFrameDecoder.next(into:)`.
+    package static var blank: ClientCommand { ClientCommand() }
     static let missingID = ClientCommand(id: 0, refusedBecause: "a command needs an id, a whole number from 1")
 
     init(id: UInt32, refusedBecause reason: String) {

@@ -67,12 +67,18 @@ package struct ClientFrameDecoder {
 
     /// Returns the next command, or nil at the end of the frame. Must not be called again after an error.
     package mutating func next() throws(ClientFrameError) -> ClientCommand? {
-        try frame.count > limits.command ? nextOfLargeFrame() : nextInPlace()
+        var command = ClientCommand.blank
+        return try next(into: &command) ? command : nil
+    }
+
+    /// The same without moving the command, which must be blank. Returns false at the end of the frame.
+    package mutating func next(into command: inout ClientCommand) throws(ClientFrameError) -> Bool {
+        try frame.count > limits.command ? nextOfLargeFrame(&command) : nextInPlace(&command)
     }
 
     @inline(never)
-    private mutating func nextOfLargeFrame() throws(ClientFrameError) -> ClientCommand? {
-        guard let bytes = try skipCommand() else { return nil }
+    private mutating func nextOfLargeFrame(_ command: inout ClientCommand) throws(ClientFrameError) -> Bool {
+        guard let bytes = try skipCommand() else { return false }
         let tooLarge = ClientFrameError.tooLarge(limit: limits.command)
         guard bytes.count - limits.roomBytes <= limits.command else { throw tooLarge }
         // The copy keeps a command that waits for a backend from holding on to the whole frame.
@@ -81,9 +87,9 @@ package struct ClientFrameDecoder {
             format: format,
             limits: limits
         )
-        let command = Result { () throws(ClientFrameError) in try single.nextInPlace(isDelimited: false) }
+        let isFound = Result { () throws(ClientFrameError) in try single.nextInPlace(&command, isDelimited: false) }
         guard bytes.count - single.roomBytes <= limits.command else { throw tooLarge }
-        return try command.get()
+        return try isFound.get()
     }
 
     /// Cuts the rest of the frame between commands, into frames of at most `size` bytes. Returns nil if that is
@@ -131,39 +137,44 @@ package struct ClientFrameDecoder {
 
     /// - Parameter isDelimited: a Protobuf command follows its length. Otherwise it is the whole frame.
     @inline(__always)
-    private mutating func nextInPlace(isDelimited: Bool = true) throws(ClientFrameError) -> ClientCommand? {
-        if format == .protobuf, !isDelimited { return decode(protobuf: frame) }
-        if format == .protobuf { return try nextProtobuf() }
+    private mutating func nextInPlace(_ command: inout ClientCommand, isDelimited: Bool = true) throws(ClientFrameError)
+        -> Bool
+    {
+        guard format == .json else { return try nextProtobuf(&command, isDelimited: isDelimited) }
         return try frame.withUnsafeBufferPointer { bytes throws(ClientFrameError) in
-            try decode(UnsafeRawBufferPointer(bytes))
+            try decode(UnsafeRawBufferPointer(bytes), into: &command)
         }
     }
 
     @inline(never)
-    private mutating func nextProtobuf() throws(ClientFrameError) -> ClientCommand? {
-        var reader = ProtobufReader(frame.dropFirst(position))
-        guard reader.remaining > 0 else {
-            guard count > 0 else { throw .empty }
-            return nil
+    private mutating func nextProtobuf(_ command: inout ClientCommand, isDelimited: Bool) throws(ClientFrameError)
+        -> Bool
+    {
+        var message = frame
+        if isDelimited {
+            guard !isAtEnd else {
+                guard count > 0 else { throw .empty }
+                return false
+            }
+            var reader = ProtobufReader(frame.dropFirst(position))
+            count += 1
+            message = try reader.message()
+            position = frame.count - reader.remaining
         }
-        count += 1
-        let message = try reader.message()
-        position = frame.count - reader.remaining
-        return decode(protobuf: message)
+        var members = ProtobufCommandReader(limits: limits)
+        members.read(message, into: &command)
+        roomBytes = members.roomBytes
+        return true
     }
 
-    private mutating func decode(protobuf message: ArraySlice<UInt8>) -> ClientCommand {
-        var command = ProtobufCommandReader(limits: limits)
-        defer { roomBytes = command.roomBytes }
-        return command.read(message)
-    }
-
-    private mutating func decode(_ raw: UnsafeRawBufferPointer) throws(ClientFrameError) -> ClientCommand? {
+    private mutating func decode(_ raw: UnsafeRawBufferPointer, into command: inout ClientCommand)
+        throws(ClientFrameError) -> Bool
+    {
         var reader = FieldReader(raw, frame: frame, from: position, depthLimit: limits.depth)
         reader.scanner.skipWhitespace()
         if reader.scanner.isAtEnd {
             guard count > 0 else { throw .empty }
-            return nil
+            return false
         }
         let start = reader.scanner.position
         guard raw[start] == UInt8(ascii: "{") else {
@@ -172,20 +183,24 @@ package struct ClientFrameDecoder {
             throw .notAnObject(at: start)
         }
         count += 1
-        var (command, method) = (CommandReader(limits: limits), ClientCommand.Method.pong)
+        var members = CommandReader(limits: limits)
         do throws(JSONError) {
-            try reader.object { (reader, name) throws(JSONError) in try command.member(name, &reader, &method) }
+            try reader.object { (reader, name) throws(JSONError) in try members.member(name, &reader, &command) }
         } catch {
-            return skipBroken(raw, from: start, error)
+            command = skipBroken(raw, from: start, error)
+            return true
         }
         position = reader.scanner.position
-        roomBytes = command.roomBytes
-        guard command.isValid(isBad: reader.isBad) else { return command.refusal(isBad: reader.isBad) }
-        return ClientCommand(id: command.id, method: consume method)
+        roomBytes = members.roomBytes
+        command.id = members.id
+        if !members.isValid(isBad: reader.isBad) { command = members.refusal(isBad: reader.isBad) }
+        return true
     }
 
     @inline(never)
-    private mutating func skipBroken(_ raw: UnsafeRawBufferPointer, from start: Int, _ error: JSONError) -> ClientCommand {
+    private mutating func skipBroken(_ raw: UnsafeRawBufferPointer, from start: Int, _ error: JSONError)
+        -> ClientCommand
+    {
         let rest = UnsafeRawBufferPointer(rebasing: raw[start...])
         let broken = BrokenCommand(rest, JSONError(error.kind, at: error.position - start))
         position = start + broken.length
@@ -193,7 +208,7 @@ package struct ClientFrameDecoder {
     }
 }
 
-/// A command whose members are being read. Its method is kept apart, so that the reader holds no references.
+/// A command whose members are being read.
 private struct CommandReader {
     let limits: ClientProtocolLimits
     private var number: UInt32 = 0
@@ -209,7 +224,7 @@ private struct CommandReader {
     var id: UInt32 { isMessage ? 0 : number }
 
     @inline(__always)
-    mutating func member(_ name: MemberName, _ reader: inout FieldReader, _ method: inout ClientCommand.Method)
+    mutating func member(_ name: MemberName, _ reader: inout FieldReader, _ command: inout ClientCommand)
         throws(JSONError)
     {
         if try reader.skipNull() { return }
@@ -218,10 +233,12 @@ private struct CommandReader {
         case "id":
             number = UInt32(try reader.number(limit: UInt64(UInt32.max)))
             return
-        case "publish": method = .publish(try PublishRequest.read(&reader, limits: limits))
+        case "publish":
+            try command.publish.read(&reader, limits: limits)
+            command.method = .publish
         default:
             guard let other = try otherMethod(name, &reader) else { return try reader.skip() }
-            method = other
+            command.method = other
         }
         methods += 1
         isMessage = "send" ~= name

@@ -13,42 +13,51 @@ struct ProtobufCommandReader {
 
     init(limits: ClientProtocolLimits) { self.limits = limits }
 
-    mutating func read(_ message: ArraySlice<UInt8>) -> ClientCommand {
-        guard !message.isEmpty else { return ClientCommand(id: 0, method: .pong) }
-        var id: UInt64 = 0
-        var method: ClientCommand.Method?
+    /// `command` must be blank, which is what an empty message leaves it.
+    mutating func read(_ message: ArraySlice<UInt8>, into command: inout ClientCommand) {
+        guard !message.isEmpty else { return }
+        var (id, hasMethod): (UInt32, Bool) = (0, false)
         var reader = ProtobufReader(message)
         do {
             while let field = try reader.next() {
                 if field.number == 1 {
-                    id = number(field, limit: UInt64(UInt32.max))
-                } else if let read = try self.method(field) {
-                    if method != nil { isBad = true }
-                    method = read
+                    id = UInt32(number(field, limit: UInt64(UInt32.max)))
+                } else if let method = try method(field, &command.publish) {
+                    if hasMethod { isBad = true }
+                    (command.method, hasMethod) = (method, true)
                 }
             }
         } catch {
-            return ClientCommand(id: UInt32(id), refusedBecause: "malformed Protobuf")
+            command = ClientCommand(id: id, refusedBecause: "malformed Protobuf")
+            return
         }
-        if case .send = method { return ClientCommand(id: 0, method: isBad ? .invalid(.badRequest) : method!) }
-        guard id > 0 else { return .missingID }
-        return ClientCommand(
-            id: UInt32(id),
-            method: isBad ? .invalid(.badRequest) : method ?? .invalid(.methodNotFound)
-        )
+        if case .send = command.method {
+            id = 0
+        } else if id == 0 {
+            command = .missingID
+            return
+        }
+        command.id = id
+        if isBad || !hasMethod {
+            command = ClientCommand(id: id, method: .invalid(isBad ? .badRequest : .methodNotFound))
+        }
     }
 
-    private mutating func method(_ field: Field) throws(ClientFrameError) -> ClientCommand.Method? {
+    private mutating func method(_ field: Field, _ request: inout PublishRequest) throws(ClientFrameError)
+        -> ClientCommand.Method?
+    {
         guard (4...15).contains(field.number) || (1001...1002).contains(field.number) else { return nil }
         let message = bytes(field)
         switch field.number {
         case 4: return .connect(try connect(message))
         case 5:
-            let request = try subscribe(message)
-            requireChannel(request.channel)
-            return .subscribe(request)
+            let subscription = try subscribe(message)
+            requireChannel(subscription.channel)
+            return .subscribe(subscription)
         case 6: return .unsubscribe(channel: try onlyChannel(message))
-        case 7: return .publish(try publish(message))
+        case 7:
+            try publish(message, into: &request)
+            return .publish
         case 8: return .presence(channel: try onlyChannel(message), try page(message))
         case 9: return .presenceStats(channel: try onlyChannel(message))
         case 10: return .history(try history(message))
@@ -220,8 +229,9 @@ struct ProtobufCommandReader {
         return page
     }
 
-    private mutating func publish(_ message: ArraySlice<UInt8>) throws(ClientFrameError) -> PublishRequest {
-        var request = PublishRequest()
+    private mutating func publish(_ message: ArraySlice<UInt8>, into request: inout PublishRequest)
+        throws(ClientFrameError)
+    {
         var type: UInt64 = 0
         var tags: [UInt8] = []
         var object = JSONObjectWriter()
@@ -253,7 +263,6 @@ struct ProtobufCommandReader {
         requireChannel(request.channel)
         request.finish(type: type)
         if request.data.isEmpty, !request.isRemoval { isBad = true }
-        return request
     }
 
     private mutating func producer(_ field: Field) throws(ClientFrameError) -> ProducerField {

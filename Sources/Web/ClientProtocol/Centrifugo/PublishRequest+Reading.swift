@@ -7,24 +7,21 @@ extension PublishRequest {
 
     /// Reads a publish of the client protocol. It is invalid without a channel, or without exactly one of `data` and
     /// `b64data`, unless it removes a key.
-    @inline(__always)
-    static func read(_ reader: inout FieldReader, limits: ClientProtocolLimits) throws(JSONError) -> PublishRequest {
-        var request = PublishRequest()
+    mutating func read(_ reader: inout FieldReader, limits: ClientProtocolLimits) throws(JSONError) {
         var payload = PayloadFields()
         var type: UInt64 = 0
         try reader.object { (reader, name) throws(JSONError) in
             switch name {
-            case "type": type = try reader.choice()
-            case "key": request.key = Array(try reader.text(limit: keyLimit))
-            case "removed": request.isRemoval = try reader.boolean()
             case "data", "b64data": try payload.take(name, &reader)
-            default: try request.member(name, &reader, limits)
+            case "type": type = try reader.choice()
+            case "key": key = Array(try reader.text(limit: PublishRequest.keyLimit))
+            case "removed": isRemoval = try reader.boolean()
+            default: try member(name, &reader, limits)
             }
         }
-        payload.assign(to: &request, limits.base64JSON)
-        request.finish(type: type)
-        if request.channel.isEmpty || payload.problem != nil && !request.isRemoval { reader.isBad = true }
-        return consume request
+        payload.assign(to: &self, limits.base64JSON)
+        finish(type: type)
+        if channel.isEmpty || payload.problem != nil && !isRemoval { reader.isBad = true }
     }
 
     /// Only with the type 1 do `key` and `removed` count.

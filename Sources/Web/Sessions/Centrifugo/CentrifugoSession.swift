@@ -213,7 +213,8 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
             }
             share -= 1
             do throws(ClientFrameError) {
-                guard let command = try frame.decoder.next() else { return }
+                var command = ClientCommand.blank
+                guard try frame.decoder.next(into: &command) else { return }
                 handle(command, before: frame)
                 if frame.decoder.isAtEnd { return }
             } catch {
@@ -249,7 +250,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         case .unsubscribe(let channel):
             leave(RoomName(channel))
             send { ReplyEncoder.appendUnsubscribe(id: id, as: format, to: &$0) }
-        case .publish(let request): publishes.publish(id, request)
+        case .publish: publishes.publish(id, command.publish)
         case .history(let request): queries.history(id, request)
         case .acknowledge(let channel, let position):
             do { try consumers.acknowledge(RoomName(channel), position) } catch { return reply(id, error) }
