@@ -118,16 +118,20 @@ extension Harness {
     } run: { input in
         try Pieces.compare(input) { (pieces, parts: inout [[UInt8]]) in
             var parser = HTTPRequestParser()
+            var spare = SpareHeads()
             var reader: HTTPBodyReader?
             try pieces.deliver { raw in
                 var consumed = 0
-                if reader == nil, let head = try parser.parse(.init(raw)) {
+                if reader == nil, let head = try parser.parse(.init(raw), reusing: &spare) {
                     _ = (try? head.path(), try? head.queryValue("token"), try? Handshake.evaluate(head))
                     _ = (head.isKeepAlive, head.credentials("Bearer"))
                     parts.append(Array(raw[..<head.byteCount]))
                     parser = HTTPRequestParser()
-                    consumed = head.byteCount
-                    if head.hasBody { reader = HTTPBodyReader(head, limit: 4096) }
+                    spare.keep(arrayOf: head)
+                    consumed = head.byteCount + head.shortBodyCount
+                    if head.hasBody {
+                        if let body = head.shortBody { parts.append(Array(body)) } else { reader = HTTPBodyReader(head, limit: 4096) }
+                    }
                 } else if let body = try reader?.read(.init(raw), consumed: &consumed) {
                     parts.append(body)
                     reader = nil
