@@ -130,7 +130,11 @@ extension Harness {
                     spare.keep(arrayOf: head)
                     consumed = head.byteCount + head.shortBodyCount
                     if head.hasBody {
-                        if let body = head.shortBody { parts.append(Array(body)) } else { reader = HTTPBodyReader(head, limit: 4096) }
+                        if let body = head.shortBody {
+                            parts.append(Array(body))
+                        } else {
+                            reader = HTTPBodyReader(head, limit: 4096)
+                        }
                     }
                 } else if let body = try reader?.read(.init(raw), consumed: &consumed) {
                     parts.append(body)

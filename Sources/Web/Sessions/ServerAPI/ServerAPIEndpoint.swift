@@ -36,7 +36,7 @@ struct ServerAPIEndpoint {
     /// Returns false after refusing the request.
     private func admitsWithoutKey() -> Bool {
         let isKeyless = edge.apiKeys.isEmpty || edge.configuration.admitsKeylessCalls && APIKey(request.head) == nil
-        guard isKeyless, request.connection.stream.isFromLoopback else {
+        guard isKeyless, request.isFromLoopback else {
             let reason =
                 isKeyless
                 ? "without auth.api_key the server API answers on loopback only"
