@@ -33,7 +33,9 @@ struct JSONTokens {
     @_transparent mutating func peek() throws(JSONError) -> UInt8 {
         while index < count {
             let byte = self.byte
-            if _fastPath(byte > 0x20) || !JSONTokens.isWhitespace(byte) { return byte }
+            // Most tokens follow directly, or after a space.
+            if _fastPath(byte > 0x20) { return byte }
+            if _slowPath(byte < 0x20), !JSONTokens.isWhitespace(byte) { return byte }
             index &+= 1
         }
         throw JSONError(.unexpectedEnd, at: index)
