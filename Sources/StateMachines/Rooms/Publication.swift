@@ -76,15 +76,6 @@ package struct MessageBody: Equatable, Sendable {
             self.info = info
             self.roomInfo = roomInfo
         }
-
-        var flag: UInt8 { roomInfo.isEmpty ? MessageBody.signed : MessageBody.signedForRoom }
-
-        @inline(never) func encode(into writer: inout ByteWriter) {
-            writer.writeBytes(user)
-            writer.writeBytes(client)
-            writer.writeBytes(info)
-            if !roomInfo.isEmpty { writer.writeBytes(roomInfo) }
-        }
     }
 
     @inline(__always) package init(
@@ -120,18 +111,20 @@ package struct MessageBody: Equatable, Sendable {
     static let changing: UInt8 = 128
 
     package func encode(into writer: inout ByteWriter) {
-        MessageBody.encode(
-            payload: payload,
-            isJSON: isJSON,
-            timeToLive: timeToLive,
-            tags: tags,
-            sender: sender,
-            key: key,
-            isRemoval: isRemoval,
-            change: change,
-            origin: origin,
-            into: &writer
-        )
+        BorrowedSender.lend(sender) { sender in
+            MessageBody.encode(
+                payload: payload,
+                isJSON: isJSON,
+                timeToLive: timeToLive,
+                tags: tags,
+                sender: sender,
+                key: key,
+                isRemoval: isRemoval,
+                change: change,
+                origin: origin,
+                into: &writer
+            )
+        }
     }
 
     /// Encodes a body from its parts. Making and releasing a `MessageBody` would cost more than this does.
@@ -140,7 +133,7 @@ package struct MessageBody: Equatable, Sendable {
         isJSON: Bool,
         timeToLive: UInt64,
         tags: ArraySlice<UInt8>,
-        sender: Sender?,
+        sender: BorrowedSender?,
         key: [UInt8]? = nil,
         isRemoval: Bool = false,
         change: MessageChange? = nil,
@@ -161,7 +154,7 @@ package struct MessageBody: Equatable, Sendable {
             origin.encode(into: &writer)
             writer.write(flags & originated)
         }
-        if flags & originated != 0 { sender?.encode(into: &writer) }
+        sender?.encode(into: &writer)
         if flags & changing != 0 { change?.encode(into: &writer) }
         payload.withUnsafeBytes { writer.writeRaw($0) }
     }

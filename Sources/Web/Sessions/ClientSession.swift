@@ -58,8 +58,8 @@ class ClientSession: SessionDefaults {
     var dialect: (any SessionProtocol)? { nil }
     /// The id by which other clients and backends know the connection.
     var connectionID: [UInt8] { extras.assignedID ?? edge.clientIDs.derived(from: id) }
-    /// The same for a message, which does not keep it.
-    var senderID: ArraySlice<UInt8> { connectionID[...] }
+    /// Lends the same id.
+    func withConnectionID(_ body: (UnsafeRawBufferPointer) -> Void) { connectionID.withUnsafeBytes(body) }
 
     final var edge: ClientEdge { connection.edge }
     private final var stream: any ByteStreamOutput { connection.stream }

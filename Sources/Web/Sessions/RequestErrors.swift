@@ -155,19 +155,21 @@ extension PublishRequest {
     }
 
     /// - Parameter pool: suits a body that is only needed until the broker has it.
-    func encodedBody(from sender: MessageBody.Sender? = nil, origin: MessageOrigin? = nil, in pool: inout SlicePool)
+    func encodedBody(in pool: inout SlicePool) -> ArraySlice<UInt8> { pool.write { writeBody(from: nil, to: &$0) } }
+
+    func encodedBody(from sender: MessageBody.Sender?, origin: MessageOrigin? = nil, in pool: inout SlicePool)
         -> ArraySlice<UInt8>
     {
-        pool.write { write(from: sender, origin: origin, to: &$0) }
+        pool.write { writer in BorrowedSender.lend(sender) { writeBody(from: $0, origin: origin, to: &writer) } }
     }
 
     func encodedBody(from sender: MessageBody.Sender? = nil) -> ArraySlice<UInt8> {
         var writer = ByteWriter()
-        write(from: sender, origin: nil, to: &writer)
+        BorrowedSender.lend(sender) { writeBody(from: $0, to: &writer) }
         return writer.take()[...]
     }
 
-    private func write(from sender: MessageBody.Sender?, origin: MessageOrigin?, to writer: inout ByteWriter) {
+    func writeBody(from sender: BorrowedSender?, origin: MessageOrigin? = nil, to writer: inout ByteWriter) {
         MessageBody.encode(
             payload: data,
             isJSON: !isBinary,

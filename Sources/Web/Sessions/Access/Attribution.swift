@@ -1,5 +1,6 @@
 import Access
 import ClientProtocol
+import Primitives
 import Rooms
 
 /// Keeps a client from publishing in the name of another user or of a backend.
@@ -27,24 +28,41 @@ struct Attribution {
     }
 
     /// - Parameter roomInfo: the client's info in this room.
-    @inline(__always)
     func sender(
         of request: PublishRequest,
-        client: @autoclosure () -> ArraySlice<UInt8>,
+        client: @autoclosure () -> [UInt8],
         roomInfo: @autoclosure () -> [UInt8]
     ) -> MessageBody.Sender? {
-        guard edge.namesSenders, !identity.isBackend else { return nil }
-        if identity.hasProvenName, !identity.user.isEmpty {
-            return MessageBody.Sender(
-                user: identity.user[...],
-                client: client(),
-                info: identity.info[...],
-                roomInfo: roomInfo()[...]
-            )
+        guard namesUser else { return needsBlankSender(request) ? .init(user: [], client: [], info: []) : nil }
+        return MessageBody.Sender(
+            user: identity.user[...],
+            client: client()[...],
+            info: identity.info[...],
+            roomInfo: roomInfo()[...]
+        )
+    }
+
+    /// Returns the body of a session's message with that sender, whose parts are written from where they are.
+    func encodedBody(of request: PublishRequest, from session: ClientSession) -> ArraySlice<UInt8> {
+        guard namesUser else {
+            return request.encodedBody(from: sender(of: request, client: [], roomInfo: []), in: &edge.bodies)
         }
-        // Without a sender, the message would look like one from a backend, which may name any user.
-        let needsOne = edge.knowsUsers && (PlainAttribution.isMessage(request.data) || reachesPusherClients(request))
-        return needsOne ? MessageBody.Sender(user: [], client: [], info: []) : nil
+        let (info, roomInfo) = (identity.info, session.gate.info(in: request.channel))
+        return edge.bodies.write { writer in
+            session.withConnectionID { client in
+                BorrowedSender.lend(user: identity.user, client: client, info: info, roomInfo: roomInfo) {
+                    request.writeBody(from: $0, to: &writer)
+                }
+            }
+        }
+    }
+
+    private var namesUser: Bool { edge.namesSenders && identity.hasProvenName && !identity.user.isEmpty }
+
+    /// Without a sender, the message would look like one from a backend, which may name any user.
+    private func needsBlankSender(_ request: PublishRequest) -> Bool {
+        edge.namesSenders && !identity.isBackend && edge.knowsUsers
+            && (PlainAttribution.isMessage(request.data) || reachesPusherClients(request))
     }
 
     /// Names the sender to Pusher clients, for a message that cannot have the field.

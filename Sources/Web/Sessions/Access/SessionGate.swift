@@ -177,10 +177,11 @@ struct SessionGate {
     }
 
     func admit(publishing message: borrowing PublishRequest) throws(RoomRefusal) -> RoomPass {
-        try edge.gate.refuseImitation(of: message, by: session.identity)
+        let request = request(publishing: message)
+        try edge.gate.refuseImitation(of: message, by: request.identity)
         var allowance = borrowAllowance()
         defer { restore(allowance) }
-        return try edge.gate.admit(request(publishing: message), &allowance)
+        return try edge.gate.admit(request, &allowance)
     }
 
     @inline(__always)
@@ -195,10 +196,11 @@ struct SessionGate {
 
     /// The sender of a message from this client.
     func sender(of message: PublishRequest) -> MessageBody.Sender? {
-        attribution.sender(of: message, client: session.senderID, roomInfo: info(in: message.channel))
+        attribution.sender(of: message, client: session.connectionID, roomInfo: info(in: message.channel))
     }
 
-    private func info(in room: ArraySlice<UInt8>) -> [UInt8] {
+    /// The client's info in a room.
+    func info(in room: ArraySlice<UInt8>) -> [UInt8] {
         session.row(of: RoomName(room)).map { session.memberships[$0].details.info } ?? []
     }
 

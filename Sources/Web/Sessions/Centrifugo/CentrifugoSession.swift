@@ -86,8 +86,11 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
     private var connects: UInt8 = 0
     private let randomID: (high: UInt64, low: UInt64)
     override var connectionID: [UInt8] { extras.assignedID ?? edge.clientIDs.connectionID(randomID.high, randomID.low) }
-    override var senderID: ArraySlice<UInt8> {
-        extras.assignedID?[...] ?? edge.clientIDs.passingConnectionID(randomID.high, randomID.low)
+    override func withConnectionID(_ body: (UnsafeRawBufferPointer) -> Void) {
+        guard let assigned = extras.assignedID else {
+            return edge.clientIDs.withConnectionID(randomID.high, randomID.low, body)
+        }
+        assigned.withUnsafeBytes(body)
     }
     /// The secret with which the client of an HTTP stream sends its commands. Nil for a WebSocket.
     var emulationKey: [UInt8]? { occasional?.emulationKey }

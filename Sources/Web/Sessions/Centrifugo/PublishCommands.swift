@@ -94,22 +94,25 @@ struct PublishCommands: CommandHandler {
     private func submit(_ request: PublishRequest, _ pass: RoomPass, _ mode: TableCall.KeyMode, _ token: RequestToken)
         throws(ClientError)
     {
-        let sender = session.gate.sender(of: request)
-        if let target = request.target {
-            let author = edge.policy.knownAuthor(identity)
-            return edge.rooms.change(token, pass, request.command(changing: target, from: sender, by: author))
-        }
+        if let target = request.target { return change(target, by: request, pass, token) }
         if request.key != nil, let rules = tableRules(of: request) {
-            return try change(row: request, from: sender, rules, pass, mode, token)
+            return try change(row: request, rules, pass, mode, token)
         }
+        let attribution = session.gate.attribution
         edge.rooms.publish(
             token,
             pass,
-            body: request.encodedBody(from: sender, in: &edge.bodies),
+            body: attribution.encodedBody(of: request, from: session),
             producer: request.producerStamp,
             idempotencyKey: request.idempotencyKey,
-            author: edge.policy.author(identity, of: request)
+            author: edge.policy.author(attribution.identity, of: request)
         )
+    }
+
+    @inline(never)
+    private func change(_ target: ChangeTarget, by request: PublishRequest, _ pass: RoomPass, _ token: RequestToken) {
+        let (sender, author) = (session.gate.sender(of: request), edge.policy.knownAuthor(identity))
+        edge.rooms.change(token, pass, request.command(changing: target, from: sender, by: author))
     }
 
     // MARK: Keyed rooms
@@ -117,14 +120,14 @@ struct PublishCommands: CommandHandler {
     @inline(never)
     private func change(
         row request: PublishRequest,
-        from sender: MessageBody.Sender?,
         _ rules: TableRules,
         _ pass: RoomPass,
         _ mode: TableCall.KeyMode,
         _ token: RequestToken
     ) throws(ClientError) {
         // The client may have been unsubscribed while the hook was deciding.
-        var command = request.change(try rowKey(of: request, rules), mode, rules, from: sender)
+        let key = try rowKey(of: request, rules)
+        var command = request.change(key, mode, rules, from: session.gate.sender(of: request))
         if rules.clientKey == .client, let row = joinedRow(pass.room) { session.memberships[row].stay.insert(.keyed) }
         // Only backends may keep a key for longer than the namespace says.
         if rules.timeToLive > 0, request.timeToLive > rules.timeToLive { command.terms?.timeToLive = rules.timeToLive }

@@ -5,7 +5,6 @@ import Primitives
 final class ClientIDs {
     private let context: EdgeContext
     private let run: RunID
-    private var passing = SlicePool()
     private lazy var seed = (high: context.loop.randomNumber(), low: context.loop.randomNumber())
 
     init(context: EdgeContext) {
@@ -24,9 +23,9 @@ final class ClientIDs {
         ClientIDs.uuid(high, run.embeddedInUUID(high: high, low: low))
     }
 
-    /// The same id, for a caller that does not keep it.
-    func passingConnectionID(_ high: UInt64, _ low: UInt64) -> ArraySlice<UInt8> {
-        ClientIDs.withUUID(high, run.embeddedInUUID(high: high, low: low)) { passing.copy($0) }
+    /// Lends the same id.
+    func withConnectionID(_ high: UInt64, _ low: UInt64, _ body: (UnsafeRawBufferPointer) -> Void) {
+        ClientIDs.withUUID(high, run.embeddedInUUID(high: high, low: low), body)
     }
 
     /// Derives a stable id from the session id, for a connection that does not store one.

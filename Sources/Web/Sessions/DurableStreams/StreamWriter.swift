@@ -124,7 +124,7 @@ final class StreamWriter {
     private func append(_ publish: PublishRequest) -> Bool {
         let sender = attribution.sender(
             of: publish,
-            client: caller.client[...],
+            client: caller.client,
             roomInfo: caller.identity.details[room]?.info ?? []
         )
         let body = publish.encodedBody(from: sender)

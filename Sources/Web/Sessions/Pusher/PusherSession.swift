@@ -177,7 +177,6 @@ final class PusherSession: ClientSession, SessionProtocol {
     }
 
     override var connectionID: [UInt8] { socketID }
-    override var senderID: ArraySlice<UInt8> { socketID[...] }
     override var aliases: [[UInt8]] {
         let members = user == nil ? subscriptions.values.compactMap(\.member) : []
         return members.map { app.qualified(user: $0.id) } + (formerName.isEmpty ? [] : [formerName])
