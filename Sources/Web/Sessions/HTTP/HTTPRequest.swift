@@ -143,8 +143,8 @@ final class HTTPRequest {
     /// Carries out a call of the server API. One call runs at a time.
     func call(_ call: ServerCall, by identity: Identity, then done: @escaping (ServerCalls.Outcome) -> Void) {
         guard isOpen else { return }
-        let traced = traceTags.map { tags in call.replacingTags { tags.added(to: $0, edge.configuration) } }
-        exchange.call(traced ?? call, by: identity, then: done)
+        guard let tags = traceTags else { return exchange.call(call, by: identity, then: done) }
+        exchange.call(call.replacingTags { tags.added(to: $0, edge.configuration) }, by: identity, then: done)
     }
 
     /// Writes `responseHead` without flushing it, and returns the broker's id for the session that takes over the
