@@ -139,6 +139,7 @@ extension ClientSession {
         var grant: RoomGrant.Source? { hasToken ? (isGrantedByHook ? .hook : .token) : nil }
         var hasData: Bool { $terms?.details.data.isEmpty == false }
         var recoversCache: Bool { $terms?.details.recoversCache ?? false }
+        var info: [UInt8] { $terms?.details.info ?? [] }
         var mayPublish: Bool { $terms?.details.mayPublish ?? false }
         var ackWindow: UInt32? {
             get { $terms?.ackWindow }

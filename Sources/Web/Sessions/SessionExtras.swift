@@ -10,6 +10,8 @@ struct SessionExtras {
         @Sparse var congestion: Congestion
         @Sparse var outputStamp: (any OutputStamp)?
         var rows: [RoomName: Int32]?
+
+        var hasGateState: Bool { !_gate.isBlank }
     }
 
     private var storage: Storage?
@@ -30,7 +32,10 @@ struct SessionExtras {
         set { if newValue != tokenDeadline { open().tokenDeadline = newValue } }
     }
 
-    var hasGateState: Bool { storage?.$gate != nil }
+    var hasGateState: Bool { storage?.hasGateState ?? false }
+    // These two are read for each publish, and do not copy the rest of the gate's state.
+    var allowance: PublishAllowance? { storage?.$gate?.allowance }
+    var hasPendingRooms: Bool { storage?.$gate?.pending.isEmpty == false }
     var gate: SessionGate.State {
         get { storage?.gate ?? .blank }
         _modify {

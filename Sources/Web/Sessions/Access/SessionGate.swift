@@ -25,9 +25,9 @@ struct SessionGate {
     /// What the gate keeps in each session.
     struct State: SparseValue {
         fileprivate var headers: ForwardedHeaders.List
-        fileprivate var pending = PendingRooms()
+        fileprivate(set) var pending = PendingRooms()
         /// The remaining allowance of the namespaces' publish rates.
-        fileprivate var allowance = PublishAllowance()
+        fileprivate(set) var allowance = PublishAllowance()
 
         init(headers: ForwardedHeaders.List = []) { self.headers = headers }
 
@@ -201,17 +201,17 @@ struct SessionGate {
 
     /// The client's info in a room.
     func info(in room: ArraySlice<UInt8>) -> [UInt8] {
-        session.row(of: RoomName(room)).map { session.memberships[$0].details.info } ?? []
+        session.row(of: RoomName(room)).map { session.memberships.read($0) { $0.info } } ?? []
     }
 
     private func mayPublish(in room: RoomName) -> Bool {
-        session.row(of: room).map { session.memberships[$0].mayPublish } ?? false
+        session.row(of: room).map { session.memberships.read($0) { $0.mayPublish } } ?? false
     }
 
     /// Returns a copy of the allowance, so that the gate is free to use the session's state.
     @inline(__always)
     private func borrowAllowance() -> PublishAllowance {
-        var allowance = session.extras.hasGateState ? session.extras.gate.allowance : PublishAllowance()
+        var allowance = session.extras.allowance ?? PublishAllowance()
         allowance.isOfSession = true
         (allowance.admission, allowance.hasGrown) = (nil, false)
         return allowance
@@ -265,7 +265,7 @@ struct SessionGate {
     // MARK: Order
 
     func isWaiting(in room: RoomName) -> Bool { session.extras.gate.pending.isBlocked(room) }
-    var isWaiting: Bool { session.extras.hasGateState && !session.extras.gate.pending.isEmpty }
+    var isWaiting: Bool { session.extras.hasPendingRooms }
 
     /// The session's input has waited for the subscribe hook for so long that further subscribes would time out. An
     /// SDK repeats those that are refused for now, and keeps the others.
