@@ -188,7 +188,7 @@ final class RelayedRooms {
         )
         request.onlyListens = room.positions == .unneeded
         room.state = .registering(token)
-        relay.send(.fetch(request))
+        if let owner = relay.owner { context.send(request, to: owner) }
         // An owner on this shard has usually answered by now.
         if room.state == .registering(token) { relay.awaitRegistration(token, of: room.name) }
     }

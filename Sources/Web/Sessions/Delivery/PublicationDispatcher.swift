@@ -106,8 +106,8 @@ final class PublicationDispatcher {
 
     /// Registers a room that a session has joined, under the hub's id for it.
     func register(_ room: HubRoomID, name: RoomName, epoch: UInt64, isStored: Bool) {
-        let policy = context.broker.policy(of: room)
         if let known = rooms[room], known.epoch == epoch, RoomName(known.name) == name { return }
+        let policy = context.broker.policy(of: room)
         var record = RoomRecord(
             name: name.compacted().bytes,
             epoch: epoch,
