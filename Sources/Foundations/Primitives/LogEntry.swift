@@ -89,10 +89,13 @@ extension ByteWriter {
     }
 
     package mutating func write(_ entry: Entry) {
-        writeVarint(entry.term)
-        writeVarint(entry.index)
-        write(entry.kind.rawValue)
-        writeBytes(entry.data)
+        writeFields(atMost: 4) { fields in
+            fields.writeVarint(entry.term)
+            fields.writeVarint(entry.index)
+            fields.write(entry.kind.rawValue)
+            fields.writeVarint(UInt64(entry.data.count))
+        }
+        entry.data.withUnsafeBytes { writeRaw($0) }
     }
 }
 
@@ -115,8 +118,8 @@ extension ByteReader {
     }
 
     package mutating func readEntry(dataLimit: Int) throws(DecodeError) -> Entry {
-        let term = try readVarint()
-        let index = try readVarint()
+        let term = try readVarintInline()
+        let index = try readVarintInline()
         let tag = try readByte()
         guard let kind = EntryKind(rawValue: tag) else { throw .unknown(field: "entry kind", value: UInt64(tag)) }
         return Entry(term: term, index: index, kind: kind, data: try readBytes(limit: dataLimit, "entry data"))

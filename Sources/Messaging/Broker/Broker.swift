@@ -67,6 +67,8 @@ package final class Broker {
     private let turns: TurnRunner
     private let census: SubscriberCensus?
 
+    /// Empty between calls of `onRaftMessages`.
+    private var receivedEntries: [Entry] = []
     private var nextRebalance: Instant
     private var nextControl: Instant
 
@@ -305,15 +307,23 @@ package final class Broker {
 
     /// Does the same for the Raft messages of this shard's groups that come next in `frames`, and leaves the rest.
     package func onRaftMessages(from node: NodeID, _ frames: inout FrameRun) throws(DecodeError) {
-        let (map, shard) = (settings.hub.map, settings.shard)
-        var isAdmitted: Bool?
-        while let (group, message) = try frames.nextRaftMessage(if: { ($0.partition.map(map.shard) ?? 0) == shard }) {
-            if isAdmitted == nil {
-                pacer.noteInput()
-                isAdmitted = peerMonitor.admitMessage(from: node)
-            }
-            if isAdmitted == true { router.receive(message, to: group, from: node) }
+        guard var group = ownGroup(in: frames) else { return }
+        pacer.noteInput()
+        let isAdmitted = peerMonitor.admitMessage(from: node)
+        defer { if receivedEntries.capacity > 64 { receivedEntries = [] } else { receivedEntries.clear() } }
+        while true {
+            let message = try frames.nextRaftMessage(reusing: &receivedEntries)
+            if isAdmitted { router.receive(message, to: group, from: node) }
+            guard let next = ownGroup(in: frames) else { return }
+            group = next
         }
+    }
+
+    @inline(__always)
+    private func ownGroup(in frames: FrameRun) -> GroupID? {
+        guard let group = frames.raftGroup else { return nil }
+        let shard = settings.shards == 1 ? 0 : group.partition.map { settings.hub.map.shard(of: $0) } ?? 0
+        return shard == settings.shard ? group : nil
     }
 
     /// Takes a message from another shard of this node.

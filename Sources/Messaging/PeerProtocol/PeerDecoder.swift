@@ -20,7 +20,8 @@ struct PeerDecoder {
         switch tag {
         case .raft:
             let group = try group()
-            return .raft(group, try raftMessage())
+            var entries: [Entry] = []
+            return .raft(group, try raftMessage(reusing: &entries))
         case .publish: return .publish(try publishStream())
         case .published: return .published(try publishedResults())
         case .publishRefused: return .publishRefused(try publishRefusal())
@@ -290,6 +291,8 @@ struct PeerDecoder {
         let firstEntry = try reader.readVarint()
         let offset = try reader.readVarint()
         let state = try slice(limit: .max, "snapshot state")
+        var entries: [Entry] = []
+        try read(&entries)
         return SnapshotChunk(
             group: group,
             term: term,
@@ -298,7 +301,7 @@ struct PeerDecoder {
             firstEntry: firstEntry,
             offset: offset,
             state: state,
-            entries: try entries()
+            entries: entries
         )
     }
 
@@ -367,13 +370,12 @@ struct PeerDecoder {
         return list
     }
 
-    mutating func entries() throws(DecodeError) -> [Entry] {
+    @inline(__always)
+    mutating func read(_ entries: inout [Entry]) throws(DecodeError) {
         let count = try elements(atLeast: 4, "entries")
-        var list: [Entry] = []
-        guard count > 0 else { return list }
-        list.reserveCapacity(count)
-        for _ in 0..<count { list.append(try reader.readEntry(dataLimit: .max)) }
-        return list
+        entries.clear()
+        if count > entries.capacity { entries.reserveCapacity(count) }
+        for _ in 0..<count { entries.append(try reader.readEntry(dataLimit: .max)) }
     }
 
     // MARK: Fields
@@ -406,12 +408,16 @@ struct PeerDecoder {
         return PartitionID(rawValue: number)
     }
 
-    mutating func group() throws(DecodeError) -> GroupID { GroupID(rawValue: try uint32("group")) }
+    @inline(__always)
+    mutating func group() throws(DecodeError) -> GroupID {
+        GroupID(rawValue: try PeerDecoder.narrow(reader.readVarintInline(), "group"))
+    }
 
     mutating func optionalNode() throws(DecodeError) -> NodeID? {
         try flag("node presence") ? NodeID(try reader.read(UInt64.self)) : nil
     }
 
+    @inline(__always)
     mutating func flag(_ field: StaticStringName) throws(DecodeError) -> Bool {
         switch try reader.readByte() {
         case 0: return false
@@ -421,7 +427,11 @@ struct PeerDecoder {
     }
 
     mutating func uint32(_ field: StaticStringName) throws(DecodeError) -> UInt32 {
-        let value = try reader.readVarint()
+        try PeerDecoder.narrow(reader.readVarint(), field)
+    }
+
+    @inline(__always)
+    private static func narrow(_ value: UInt64, _ field: StaticStringName) throws(DecodeError) -> UInt32 {
         guard let narrow = UInt32(exactly: value) else { throw .unknown(field: field, value: value) }
         return narrow
     }

@@ -97,9 +97,7 @@ extension PeerMessage {
 
     private func encodeFields(into writer: inout ByteWriter) {
         switch self {
-        case .raft(let group, let message):
-            writer.write(group)
-            message.encode(into: &writer)
+        case .raft(let group, let message): message.encode(of: group, into: &writer)
         case .publish(let stream): stream.encode(into: &writer)
         case .published(let results): results.encode(into: &writer)
         case .publishRefused(let refusal): refusal.encode(into: &writer)
@@ -254,7 +252,7 @@ extension PublishStream {
         writer.writeVarint(first)
         writer.writeVarint(acknowledgedBelow)
         writer.writeVarint(UInt64(commands.count))
-        for command in commands { writer.writeBytes(command) }
+        commands.lendEach { command in command.withUnsafeBytes { writer.writeBytes($0) } }
     }
 }
 

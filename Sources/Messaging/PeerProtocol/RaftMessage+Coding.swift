@@ -19,112 +19,138 @@ extension RaftMessage {
         case forkReport = 14
     }
 
-    /// Appends the same frame as `PeerMessage.raft` does.
-    package func encode(of group: GroupID, into writer: inout ByteWriter) {
-        writer.writeFrame(.raft) { writer in
-            writer.write(group)
-            encode(into: &writer)
+    /// Format: group varint, from u64, to u64, term varint, tag u8, then the fields of the body.
+    @inline(__always)
+    func encode(of group: GroupID, into writer: inout ByteWriter) {
+        writer.writeFields(atMost: 9) { fields in
+            fields.writeVarint(UInt64(group.rawValue))
+            fields.write(from.rawValue)
+            fields.write(to.rawValue)
+            fields.writeVarint(term)
+            encodeBody(into: &fields)
+        }
+        switch body {
+        case .append(let request): request.entries.lendEach { writer.write($0) }
+        case .snapshot(let descriptor): writer.write(descriptor)
+        default: break
         }
     }
 
-    /// Format: from u64, to u64, term varint, tag u8, then the fields of the body.
-    func encode(into writer: inout ByteWriter) {
-        writer.write(from.rawValue)
-        writer.write(to.rawValue)
-        writer.writeVarint(term)
+    /// Writes the tag, and up to four fields.
+    @inline(__always)
+    private func encodeBody(into fields: inout StagedFields) {
         @inline(__always)
-        func header(_ tag: Tag) { writer.write(tag.rawValue) }
+        func header(_ tag: Tag) { fields.write(tag.rawValue) }
         switch body {
         case .preVote(let request):
             header(.preVote)
-            request.encode(into: &writer)
+            request.encode(into: &fields)
         case .preVoteReply(let granted):
             header(.preVoteReply)
-            writer.write(UInt8(granted ? 1 : 0))
+            fields.write(granted)
         case .vote(let request):
             header(.vote)
-            request.encode(into: &writer)
+            request.encode(into: &fields)
         case .voteReply(let granted):
             header(.voteReply)
-            writer.write(UInt8(granted ? 1 : 0))
+            fields.write(granted)
         case .doubtfulVote(let isPreVote):
             header(.doubtfulVote)
-            writer.write(UInt8(isPreVote ? 1 : 0))
+            fields.write(isPreVote)
         case .append(let request):
             header(.append)
-            writer.writeVarint(request.previousIndex)
-            writer.writeVarint(request.previousTerm)
-            writer.writeVarint(request.commit)
-            writer.write(request.entries)
+            fields.writeVarint(request.previousIndex)
+            fields.writeVarint(request.previousTerm)
+            fields.writeVarint(request.commit)
+            fields.writeVarint(UInt64(request.entries.count))
         case .appendReply(let reply):
             header(.appendReply)
-            writer.writeVarint(reply.index)
-            writer.write(UInt8(reply.rejected ? 1 : 0))
-            writer.writeVarint(reply.hintIndex)
-            writer.writeVarint(reply.hintTerm)
+            fields.writeVarint(reply.index)
+            fields.write(reply.rejected)
+            fields.writeVarint(reply.hintIndex)
+            fields.writeVarint(reply.hintTerm)
         case .heartbeat(let commit, let context):
             header(.heartbeat)
-            writer.writeVarint(commit)
-            writer.writeVarint(context)
+            fields.writeVarint(commit)
+            fields.writeVarint(context)
         case .heartbeatReply(let context):
             header(.heartbeatReply)
-            writer.writeVarint(context)
-        case .snapshot(let descriptor):
-            header(.snapshot)
-            writer.write(descriptor)
+            fields.writeVarint(context)
+        case .snapshot: header(.snapshot)
         case .timeoutNow: header(.timeoutNow)
         case .termCheck(let token, let hasVoted):
             header(.termCheck)
-            writer.write(token)
-            writer.write(UInt8(hasVoted ? 1 : 0))
+            fields.write(token)
+            fields.write(hasVoted)
         case .termConfirmed(let token):
             header(.termConfirmed)
-            writer.write(token)
+            fields.write(token)
         case .forkReport: header(.forkReport)
         }
     }
 }
 
 extension VoteRequest {
-    func encode(into writer: inout ByteWriter) {
-        writer.writeVarint(lastIndex)
-        writer.writeVarint(lastTerm)
-        writer.write(UInt8(isTransfer ? 1 : 0))
+    @inline(__always)
+    func encode(into fields: inout StagedFields) {
+        fields.writeVarint(lastIndex)
+        fields.writeVarint(lastTerm)
+        fields.write(isTransfer)
+    }
+}
+
+extension FrameWriter {
+    /// Adds the same frame as for `PeerMessage.raft`, and returns the bytes of its entries.
+    @discardableResult
+    package func add(_ message: RaftMessage, of group: GroupID, bulkBytes: Int) -> Int {
+        let load = message.load(bulkBytes: bulkBytes)
+        add(lane: load.lane, appendGroup: load.isAppend ? group : nil) { writer in
+            writer.writeFrame(.raft) { message.encode(of: group, into: &$0) }
+        }
+        return load.entryBytes
     }
 }
 
 extension FrameRun {
-    /// Takes the next frame if it has a Raft message for a group that `isWanted`. Most frames have one, and this saves
-    /// making a `PeerMessage` of it.
-    @inline(__always)
-    package mutating func nextRaftMessage(if isWanted: (GroupID) -> Bool) throws(DecodeError) -> (GroupID, RaftMessage)?
-    {
+    /// The group of the next frame, if that has a Raft message.
+    package var raftGroup: GroupID? {
         guard let content = first, content[0] == PeerTag.raft.rawValue else { return nil }
         var decoder = PeerDecoder(reader: ByteReader(content))
         decoder.reader.position = 1
-        let group = try decoder.group()
-        guard isWanted(group) else { return nil }
-        next()
-        let message = try decoder.raftMessage()
+        return try? decoder.group()
+    }
+
+    /// Takes the message of `raftGroup`. Most frames have one, and this saves making a `PeerMessage` of it.
+    ///
+    /// - Parameter entries: an append's entries replace these, which saves an allocation if the last message is gone.
+    package mutating func nextRaftMessage(reusing entries: inout [Entry]) throws(DecodeError) -> RaftMessage {
+        guard let content = next() else { throw .truncated }
+        var decoder = PeerDecoder(reader: ByteReader(content))
+        decoder.reader.position = 1
+        _ = try decoder.group()
+        let message = try decoder.raftMessage(reusing: &entries)
         try decoder.reader.expectEnd()
-        return (group, message)
+        return message
     }
 }
 
 extension PeerDecoder {
-    mutating func raftMessage() throws(DecodeError) -> RaftMessage {
+    @inline(__always)
+    mutating func raftMessage(reusing entries: inout [Entry]) throws(DecodeError) -> RaftMessage {
         let from = NodeID(try reader.read(UInt64.self))
         let to = NodeID(try reader.read(UInt64.self))
-        let term = try reader.readVarint()
+        let term = try reader.readVarintInline()
         let byte = try reader.readByte()
         guard let tag = RaftMessage.Tag(rawValue: byte) else {
             throw .unknown(field: "raft message", value: UInt64(byte))
         }
-        return RaftMessage(from: from, to: to, term: term, body: try raftBody(tag))
+        return RaftMessage(from: from, to: to, term: term, body: try raftBody(tag, &entries))
     }
 
     @inline(__always)
-    private mutating func raftBody(_ tag: RaftMessage.Tag) throws(DecodeError) -> RaftMessage.Body {
+    private mutating func raftBody(_ tag: RaftMessage.Tag, _ entries: inout [Entry]) throws(DecodeError)
+        -> RaftMessage.Body
+    {
         switch tag {
         case .preVote: return .preVote(try voteRequest())
         case .preVoteReply: return .preVoteReply(granted: try flag("granted"))
@@ -132,29 +158,23 @@ extension PeerDecoder {
         case .voteReply: return .voteReply(granted: try flag("granted"))
         case .doubtfulVote: return .doubtfulVote(isPreVote: try flag("pre-vote"))
         case .append:
-            let previousIndex = try reader.readVarint()
-            let previousTerm = try reader.readVarint()
-            let commit = try reader.readVarint()
-            return .append(
-                AppendRequest(
-                    previousIndex: previousIndex,
-                    previousTerm: previousTerm,
-                    commit: commit,
-                    entries: try entries()
-                )
-            )
+            let index = try reader.readVarintInline()
+            let term = try reader.readVarintInline()
+            let commit = try reader.readVarintInline()
+            try read(&entries)
+            return .append(AppendRequest(previousIndex: index, previousTerm: term, commit: commit, entries: entries))
         case .appendReply:
-            let index = try reader.readVarint()
+            let index = try reader.readVarintInline()
             let rejected = try flag("rejected")
-            let hintIndex = try reader.readVarint()
-            let hintTerm = try reader.readVarint()
+            let hintIndex = try reader.readVarintInline()
+            let hintTerm = try reader.readVarintInline()
             return .appendReply(
                 AppendReply(index: index, rejected: rejected, hintIndex: hintIndex, hintTerm: hintTerm)
             )
         case .heartbeat:
-            let commit = try reader.readVarint()
-            return .heartbeat(commit: commit, context: try reader.readVarint())
-        case .heartbeatReply: return .heartbeatReply(context: try reader.readVarint())
+            let commit = try reader.readVarintInline()
+            return .heartbeat(commit: commit, context: try reader.readVarintInline())
+        case .heartbeatReply: return .heartbeatReply(context: try reader.readVarintInline())
         case .snapshot: return .snapshot(try reader.readSnapshotDescriptor())
         case .timeoutNow: return .timeoutNow
         case .termCheck: return .termCheck(token: try reader.read(UInt64.self), hasVoted: try flag("voted"))

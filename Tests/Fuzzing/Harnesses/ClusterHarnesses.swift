@@ -27,9 +27,10 @@ extension Harness {
         writer.writeRaw(content + content)
         return writer.withUnsafeBytes { raw in
             var run = FrameRun(in: raw, limit: PeerFrame.defaultLimit)
-            let first = try? run.nextRaftMessage { _ in true }
+            var entries: [Entry] = []
+            let first = try? run.raftGroup.map { PeerMessage.raft($0, try run.nextRaftMessage(reusing: &entries)) }
             while run.next() != nil { precondition(run.takenBytes <= raw.count, "a run ends within its input") }
-            return first.map { .raft($0.0, $0.1) }
+            return first
         }
     }
 

@@ -42,18 +42,44 @@ import Testing
     func `a Raft message has the same frame with and without a peer message around it`(index: Int) throws {
         var source = RandomMessages(seed: UInt64(index) + 1)
         let message = source.raft(index)
-        var writer = ByteWriter()
-        message.encode(of: group, into: &writer)
-        let frame = writer.take()
+        let writer = FrameWriter(for: node)
+        writer.add(message, of: group, bulkBytes: PeerMessage.bulkBytes)
+        let frame = writer.batch.bytes
         #expect(frame == bytes(of: .raft(group, message)))
         try (frame + bytes(of: .keepalive)).withUnsafeBytes { raw in
             var run = FrameRun(in: raw, limit: PeerFrame.defaultLimit)
-            let unwanted = try run.nextRaftMessage { $0 != group }
-            let wanted = try run.nextRaftMessage { $0 == group }
-            let other = try run.nextRaftMessage { _ in true }
-            #expect(unwanted == nil && other == nil)
-            #expect(wanted?.0 == group && wanted?.1 == message)
-            #expect(run.takenBytes == frame.count)
+            var entries: [Entry] = []
+            #expect(run.raftGroup == group)
+            let decoded = try run.nextRaftMessage(reusing: &entries)
+            #expect(decoded == message)
+            #expect(run.raftGroup == nil && run.takenBytes == frame.count)
+        }
+    }
+
+    @Test func `appends that are decoded with the same array keep their own entries`() throws {
+        let sent = [3, 0, 1, 2].map { (count: UInt64) in
+            let entries = (0..<count).map { Entry(term: .max, index: .max - $0, data: [UInt8(count)]) }
+            let request = AppendRequest(previousIndex: .max, previousTerm: .max, commit: .max, entries: entries)
+            return RaftMessage(from: NodeID(1), to: node, term: .max, body: .append(request))
+        }
+        let batch = FrameBatch(sent.map { PeerMessage.raft(GroupID(rawValue: .max), $0) }, for: node)
+        let received = try batch.bytes.withUnsafeBytes { raw in
+            var run = FrameRun(in: raw, limit: PeerFrame.defaultLimit)
+            var entries: [Entry] = []
+            return try sent.map { _ in try run.nextRaftMessage(reusing: &entries) }
+        }
+        #expect(received == sent)
+    }
+
+    @Test func `the longest fields arrive intact, wherever the writer's stage ends`() throws {
+        for lead in 0..<400 {
+            var writer = ByteWriter()
+            for _ in 0..<lead { writer.write(UInt8(0)) }
+            writer.writeFields(atMost: 3) { fields in
+                for _ in 0..<3 { fields.writeVarint(.max) }
+            }
+            let longest = [UInt8](repeating: 0xff, count: 9) + [1]
+            #expect(writer.take() == [UInt8](repeating: 0, count: lead) + longest + longest + longest)
         }
     }
 

@@ -347,7 +347,7 @@ package final class Mesh: @unchecked Sendable {
         }
         // Done last, so that the links still share a system call.
         for row in 0..<index { unflushed[row].lendIfIdle() }
-        if index > 0 { unflushed.removeFirst(index) }
+        if index == unflushed.count { unflushed.clear() } else { unflushed.removeFirst(index) }
     }
 
     /// Lets a link send more bulk messages in another turn of the loop, after the sockets were read.

@@ -579,6 +579,7 @@ final class MeshLink: ByteStreamHandler {
         return state == .ended ? bytes.count : place
     }
 
+    @inline(__always)
     private func isForLink(tag: UInt8) -> Bool {
         tag == WatermarkFrame.tag && witness != nil || tag == DetourFrame.tag && supportsDetours
     }

@@ -104,20 +104,8 @@ public struct ByteWriter {
         Swift.withUnsafeBytes(of: value.littleEndian) { writeRaw($0) }
     }
 
-    /// LEB128, as in Protocol Buffers: seven bits a byte, low bits first.
     @usableFromInline @inline(never)
-    package mutating func writeVarint(_ value: UInt64) {
-        stage(atMost: 10) { target in
-            var (rest, count) = (value, 0)
-            while rest >= 0x80 {
-                target.storeBytes(of: UInt8(truncatingIfNeeded: rest) | 0x80, toByteOffset: count, as: UInt8.self)
-                rest >>= 7
-                count &+= 1
-            }
-            target.storeBytes(of: UInt8(truncatingIfNeeded: rest), toByteOffset: count, as: UInt8.self)
-            return count &+ 1
-        }
-    }
+    package mutating func writeVarint(_ value: UInt64) { writeFields(atMost: 1) { $0.writeVarint(value) } }
 
     /// Writes the digits.
     @inline(never)

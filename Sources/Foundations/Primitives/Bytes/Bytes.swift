@@ -42,7 +42,7 @@ public struct ByteReader {
     @inlinable package var remaining: Int { base.count - position }
     @inlinable package var isAtEnd: Bool { position == base.count }
 
-    @inlinable package mutating func readByte() throws(DecodeError) -> UInt8 {
+    @inlinable @inline(__always) package mutating func readByte() throws(DecodeError) -> UInt8 {
         guard position < base.count else { throw .truncated }
         defer { position += 1 }
         return base[position]
@@ -62,7 +62,8 @@ public struct ByteReader {
         return UInt32(littleEndian: base.loadUnaligned(fromByteOffset: position, as: UInt32.self))
     }
 
-    @inlinable package mutating func read(_: UInt64.Type = UInt64.self) throws(DecodeError) -> UInt64 {
+    @inlinable @inline(__always)
+    package mutating func read(_: UInt64.Type = UInt64.self) throws(DecodeError) -> UInt64 {
         guard remaining >= 8 else { throw .truncated }
         defer { position += 8 }
         return UInt64(littleEndian: base.loadUnaligned(fromByteOffset: position, as: UInt64.self))
@@ -75,18 +76,23 @@ public struct ByteReader {
     }
 
     @usableFromInline @inline(never) mutating func readLongVarint() throws(DecodeError) -> UInt64 {
-        var value: UInt64 = 0
-        var shift: UInt64 = 0
-        while true {
-            guard position < base.count else { throw .truncated }
-            let byte = base[position]
-            position += 1
-            if shift == 63 && byte > 1 { throw .malformed("varint") }
-            value |= UInt64(byte & 0x7f) << shift
-            if byte & 0x80 == 0 { return value }
-            shift += 7
-            if shift > 63 { throw .malformed("varint") }
+        try readVarintInline()
+    }
+
+    /// `readVarint` without a call, for the few decoders that run for every entry.
+    @inlinable @inline(__always) package mutating func readVarintInline() throws(DecodeError) -> UInt64 {
+        guard position < base.count else { throw .truncated }
+        var (byte, next, shift): (UInt8, Int, UInt64) = (base[position], position &+ 1, 7)
+        var value = UInt64(byte & 0x7f)
+        while byte >= 0x80 {
+            guard next < base.count else { throw .truncated }
+            byte = base[next]
+            if shift == 63, byte > 1 { throw .malformed("varint") }
+            value |= UInt64(byte & 0x7f) &<< shift
+            (next, shift) = (next &+ 1, shift &+ 7)
         }
+        position = next
+        return value
     }
 
     /// Reads a varint that is a count or a length. Throws if it exceeds `limit`, so that nothing is allocated for it.
@@ -128,7 +134,7 @@ public struct ByteReader {
     }
 
     /// Throws if there are bytes left. A decoder that ignored them would hide a version mismatch.
-    @inlinable package func expectEnd() throws(DecodeError) {
+    @inlinable @inline(__always) package func expectEnd() throws(DecodeError) {
         guard isAtEnd else { throw .trailingBytes(remaining) }
     }
 }

@@ -1,11 +1,17 @@
 /// Encoded messages for one peer, in order. Its link takes them all at once.
-package struct FrameBatch: Sendable {
+@usableFromInline package struct FrameBatch: Sendable {
     /// What a link needs to know about a frame.
-    package struct Frame: Sendable {
-        package let size: Int
-        package let lane: PeerLane
+    @usableFromInline package struct Frame: Sendable {
+        @usableFromInline package let size: Int
+        @usableFromInline package let lane: PeerLane
         /// See `LinkMessage.appendGroup`.
-        package let appendGroup: GroupID?
+        @usableFromInline package let appendGroup: GroupID?
+
+        @inlinable init(size: Int, lane: PeerLane, appendGroup: GroupID?) {
+            self.size = size
+            self.lane = lane
+            self.appendGroup = appendGroup
+        }
     }
 
     package let receiver: NodeID
@@ -36,15 +42,16 @@ extension FrameBatch {
 }
 
 /// Encodes one `FrameBatch` after another for a peer, in the same buffers.
-package final class FrameWriter {
+@usableFromInline package final class FrameWriter {
     /// Larger buffers are not kept for the next batch.
     private static let keptBytes = 128 << 10
 
     package let receiver: NodeID
     /// See `FrameBatch.countedBytes`.
     package var countedBytes = 0
-    private var frames: [FrameBatch.Frame] = []
-    private var output = ByteWriter()
+    // Not private, which would keep other modules from inlining `add`.
+    @usableFromInline var frames: [FrameBatch.Frame] = []
+    @usableFromInline var output = ByteWriter()
 
     package init(for receiver: NodeID) { self.receiver = receiver }
 
@@ -56,7 +63,7 @@ package final class FrameWriter {
     }
 
     /// Adds the complete `PeerFrame` that `encode` writes, and returns its size.
-    @inline(__always) @discardableResult
+    @inlinable @inline(__always) @discardableResult
     package func add(lane: PeerLane, appendGroup: GroupID?, _ encode: (inout ByteWriter) -> Void) -> Int {
         let start = output.count
         encode(&output)
@@ -65,7 +72,7 @@ package final class FrameWriter {
         return size
     }
 
-    @inline(__always) @discardableResult
+    @discardableResult
     package func add(_ message: some LinkMessage, lane: PeerLane) -> Int {
         add(lane: lane, appendGroup: message.appendGroup) { message.encode(into: &$0) }
     }
@@ -75,7 +82,7 @@ package final class FrameWriter {
         if output.count > FrameWriter.keptBytes {
             (frames, output.bytes) = ([], [])
         } else {
-            frames.removeAll(keepingCapacity: true)
+            frames.clear()
             output.removeAll()
         }
     }

@@ -2,11 +2,11 @@
 /// fields.
 ///
 /// Integers are varints where small values are common. Identifiers and epochs are fixed-size little-endian.
-package enum PeerFrame {
+@usableFromInline package enum PeerFrame {
     /// Increased whenever existing bytes change their meaning. Nodes with different versions refuse to connect.
     package static let version: UInt16 = 2
     /// Size of the length field in bytes.
-    package static let prefixBytes = 4
+    @inlinable package static var prefixBytes: Int { 4 }
     /// Default size limit of a frame, including the length field.
     package static let defaultLimit = 32 << 20
     /// Maximum bytes of the replies to one batch of key commands, so that they fit into a frame.
@@ -15,6 +15,7 @@ package enum PeerFrame {
     /// Returns the size of the frame at `start`, including the length field, or nil if the length field is incomplete.
     /// Throws if the frame is empty or larger than `limit`, so that nothing is buffered for a frame that will not be
     /// read.
+    @inlinable @inline(__always)
     package static func size(at start: UnsafeRawBufferPointer, limit: Int) throws(DecodeError) -> Int? {
         guard start.count >= prefixBytes else { return nil }
         let length = Int(UInt32(littleEndian: start.loadUnaligned(as: UInt32.self)))

@@ -20,10 +20,9 @@ extension ShardContext {
 
     /// Raft's messages never give way. Leaders hold their entries back instead (`LinkQueues.congestedPeers`).
     func transmit(_ message: RaftMessage, of group: GroupID) {
-        let load = message.load(bulkBytes: settings.link.bulkBytes)
         let writer = output.peers.writer(for: message.to)
-        writer.add(lane: load.lane, appendGroup: load.isAppend ? group : nil) { message.encode(of: group, into: &$0) }
-        if load.entryBytes >= settings.link.smallPayload { count(load.entryBytes, in: writer) }
+        let bytes = writer.add(message, of: group, bulkBytes: settings.link.bulkBytes)
+        if bytes >= settings.link.smallPayload { count(bytes, in: writer) }
     }
 
     func broadcast(_ message: PeerMessage) {
