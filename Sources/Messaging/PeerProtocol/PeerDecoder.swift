@@ -8,6 +8,7 @@ struct PeerDecoder {
     /// The same bytes as those of `reader`, if the message has fields that become slices (`PeerTag.keepsSlices`).
     var backing: ArraySlice<UInt8>?
 
+    @inline(__always)
     mutating func message() throws(DecodeError) -> PeerMessage {
         let byte = try reader.readByte()
         guard let tag = PeerTag(rawValue: byte) else { throw .unknown(field: "peer message", value: UInt64(byte)) }
@@ -162,8 +163,8 @@ struct PeerDecoder {
         let partition = try partition()
         let relay = RelayID(rawValue: try reader.read())
         let attempt = try uint32("attempt")
-        let first = try reader.readVarint()
-        let acknowledgedBelow = try reader.readVarint()
+        let first = try reader.readVarintInline()
+        let acknowledgedBelow = try reader.readVarintInline()
         let count = try elements(atLeast: 1, "commands")
         var commands: [ArraySlice<UInt8>] = []
         commands.reserveCapacity(count)
@@ -185,7 +186,7 @@ struct PeerDecoder {
         var results: [PublishedResults.Result] = []
         results.reserveCapacity(count)
         for _ in 0..<count {
-            let sequence = try reader.readVarint()
+            let sequence = try reader.readVarintInline()
             let outcome = try PublishOutcome(from: &reader)
             results.append(.init(sequence: sequence, outcome: outcome, receivers: try uint32("receivers")))
         }

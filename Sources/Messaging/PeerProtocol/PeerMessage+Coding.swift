@@ -13,12 +13,9 @@ extension PeerMessage {
     /// copy the content once and keep slices of it. Others copy nothing.
     package init(decoding content: UnsafeRawBufferPointer) throws(DecodeError) {
         guard let first = content.first else { throw .truncated }
-        if let tag = PeerTag(rawValue: first), tag.keepsSlices {
-            try self.init(decoding: [UInt8](content)[...])
-        } else {
-            var decoder = PeerDecoder(reader: ByteReader(content))
-            self = try decoder.message()
-        }
+        let backing = PeerTag(rawValue: first)?.keepsSlices == true ? [UInt8](content)[...] : nil
+        var decoder = PeerDecoder(reader: ByteReader(content), backing: backing)
+        self = try decoder.message()
     }
 
     /// Decodes the content of a frame. Bodies and names are slices of `content`.
@@ -246,12 +243,14 @@ extension PeerMessage {
 
 extension PublishStream {
     func encode(into writer: inout ByteWriter) {
-        writer.write(partition)
-        writer.write(relay.rawValue)
-        writer.writeVarint(UInt64(attempt))
-        writer.writeVarint(first)
-        writer.writeVarint(acknowledgedBelow)
-        writer.writeVarint(UInt64(commands.count))
+        writer.writeFields(atMost: 6) { fields in
+            fields.writeVarint(UInt64(partition.rawValue))
+            fields.write(relay.rawValue)
+            fields.writeVarint(UInt64(attempt))
+            fields.writeVarint(first)
+            fields.writeVarint(acknowledgedBelow)
+            fields.writeVarint(UInt64(commands.count))
+        }
         commands.lendEach { command in command.withUnsafeBytes { writer.writeBytes($0) } }
     }
 }
