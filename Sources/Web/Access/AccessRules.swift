@@ -11,7 +11,7 @@ package final class AccessRules: Equatable, Sendable {
 
     /// Who may take one kind of action.
     private struct Audience: Equatable {
-        let roles: [Role]
+        let roles: [ListedRole]
         let hasAnyUser: Bool
         /// Decided once for all guests.
         let guestRefusal: PolicyRefusal?
@@ -20,7 +20,7 @@ package final class AccessRules: Equatable, Sendable {
 
         /// - Parameter guestRefusal: nil unless guests are refused whatever the roles are.
         init(_ names: [String], deniesByDefault: Bool, guestRefusal: PolicyRefusal?, roleRefusal: PolicyRefusal) {
-            roles = names.map(Role.init)
+            roles = names.map(ListedRole.init)
             hasAnyUser = deniesByDefault && names.contains(AccessRules.anyRole)
             let excludesGuests = !names.isEmpty && !names.contains(AccessRules.anonymousRole)
             self.guestRefusal = guestRefusal ?? (excludesGuests ? roleRefusal : nil)

@@ -154,7 +154,7 @@ package struct Identity: Equatable, Sendable {
         return credentials.value.grants.allows(action, in: room)
     }
 
-    func hasRole(among listed: [Role]) -> Bool { credentials?.value.roles.contains(anyOf: listed) ?? false }
+    func hasRole(among listed: [ListedRole]) -> Bool { credentials?.value.roles.contains(anyOf: listed) ?? false }
 }
 
 package enum Action: UInt8, Sendable {

@@ -1,5 +1,5 @@
 /// A role that a rule lists.
-struct Role: Equatable, Sendable {
+struct ListedRole: Equatable, Sendable {
     fileprivate let name: String
     /// Comparing strings is slow, and most roles differ in this bit.
     fileprivate let bit: UInt64
@@ -19,10 +19,10 @@ struct RoleSet: Equatable, Sendable {
 
     init(_ names: [String] = []) {
         self.names = names
-        bits = names.reduce(0) { $0 | Role($1).bit }
+        bits = names.reduce(0) { $0 | ListedRole($1).bit }
     }
 
-    func contains(anyOf listed: [Role]) -> Bool {
+    func contains(anyOf listed: [ListedRole]) -> Bool {
         listed.indices.contains { bits & listed[$0].bit != 0 && names.contains(listed[$0].name) }
     }
 }
