@@ -31,7 +31,8 @@ package struct Xoshiro256: RandomNumberGenerator, Sendable {
         below(denominator) < numerator
     }
 
-    private func rotate(_ value: UInt64, _ count: UInt64) -> UInt64 { (value << count) | (value >> (64 - count)) }
+    @inline(__always)
+    func rotate(_ value: UInt64, _ count: UInt64) -> UInt64 { (value &<< count) | (value &>> (64 &- count)) }
 }
 
 /// SplitMix64, a good 64-bit mixer. Used for seeding and for rendezvous scores.

@@ -53,16 +53,14 @@ public struct RelayStreams<Outcome: StreamOutcome>: Sendable {
             self.lastTime = lastTime
         }
 
-        @inlinable mutating func record(_ outcome: Outcome, acknowledgedBelow: UInt64, now: Timestamp) {
+        @inlinable @inline(__always) mutating func record(_ outcome: Outcome, acknowledgedBelow: UInt64, now: Timestamp)
+        {
             outcomes.append(outcome)
             next += 1
             lastTime = now
-            while !outcomes.isEmpty,
-                next - UInt64(outcomes.count) < acknowledgedBelow
-                    || outcomes.count > RelayStreams.outcomesPerRelay
-            {
-                _ = outcomes.popFirst()
-            }
+            // The relay may still ask for the outcomes from `acknowledgedBelow` on.
+            let wanted = min(next - min(next, acknowledgedBelow), UInt64(RelayStreams.outcomesPerRelay))
+            while outcomes.count > Int(truncatingIfNeeded: wanted) { _ = outcomes.popFirst() }
         }
     }
 

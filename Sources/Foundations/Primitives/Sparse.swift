@@ -38,9 +38,13 @@ public protocol SparseValue {
 
     /// Changes the value in place. Unlike `wrappedValue`, it can be inlined, which suits a hot path.
     @inlinable @inline(__always) public mutating func change(_ body: (inout Value) -> Void) {
-        guard isKnownUniquelyReferenced(&box), let box else { return body(&wrappedValue) }
-        body(&box.value)
-        if box.value.isBlank { self.box = nil }
+        guard isKnownUniquelyReferenced(&box) else { return body(&wrappedValue) }
+        // `self` keeps the box alive, and nothing else can change it meanwhile.
+        let isBlank = Unmanaged.passUnretained(box.unsafelyUnwrapped)._withUnsafeGuaranteedRef { box in
+            body(&box.value)
+            return box.value.isBlank
+        }
+        if isBlank { box = nil }
     }
 
     /// Unlike a comparison of `projectedValue` with nil, this does not copy the value.

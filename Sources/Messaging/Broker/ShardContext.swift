@@ -53,6 +53,7 @@ final class ShardContext {
 
     var output = BrokerOutput()
     let agenda = TurnAgenda()
+    let buffers = RelayBuffers()
     let tickList = TickList()
     var counters = BrokerCounters()
     var busyNames: BusyNames
@@ -152,8 +153,8 @@ final class ShardContext {
 
     func notify(_ message: consuming HubMessage, to hub: Int) { post(.hub(message), to: hub) }
 
-    /// True if calling the hub now has the same effect as `notify`: it is this shard's, and no message waits for it.
-    func mayCall(hub: Int) -> Bool { hub == settings.shard && !agenda.hasMessages && !absence.isBehind }
+    /// True if calling this shard's hub now has the same effect as `notify`, because no message waits for it.
+    var mayCallHub: Bool { !agenda.hasMessages && !absence.isBehind }
 
     /// Answers a request of the RESP server.
     func answer(_ token: RequestToken, _ result: Result<KeyOutcome, RequestError>, to hub: Int) {

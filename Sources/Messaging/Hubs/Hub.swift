@@ -461,14 +461,14 @@ package final class Hub {
         let rules = context.settings.namespaces.publishing(in: room)
         let body = rules.timeToLive > 0 ? policy(for: room).addingTimeToLive(to: body) : body
         guard rules.isLogged else { return announce(token, room, body) }
-        let command = PublishCommand(
+        let command = PublishCommand.encoded(
             room: room,
             producer: producer,
             idempotencyKey: idempotencyKey,
             body: body,
             author: author
         )
-        send(command.encoded(), to: room, token)
+        send(command, to: room, token)
     }
 
     /// Publishes a best-effort message.
@@ -498,14 +498,11 @@ package final class Hub {
         guard !context.settings.keyedRooms.contains(room) else {
             return context.emit(.received(token, .failure(.keyed)))
         }
-        var message = message
-        if rules.timeToLive > 0 {
-            message = PlainMessage(room: room, body: policy(for: room).addingTimeToLive(to: message.body))
-        }
-        if rules.redis == .offer, router.hasPlainChannels {
-            return offer(token, .publish, room: room, body: message.body)
-        }
-        send(message.command, to: room, token, isCounted: true)
+        let isOffered = rules.redis == .offer && router.hasPlainChannels
+        guard isOffered || rules.timeToLive > 0 else { return send(message.command, to: room, token, isCounted: true) }
+        let body = rules.timeToLive > 0 ? policy(for: room).addingTimeToLive(to: message.body) : message.body
+        if isOffered { return offer(token, .publish, room: room, body: body) }
+        send(PlainMessage(room: room, body: body).command, to: room, token, isCounted: true)
     }
 
     /// Whether the room's owner decides if a Redis client's message is stored.

@@ -28,17 +28,22 @@ import Primitives
     /// Compares eight bytes at a time, because names are looked up several times per message.
     static func isEqual(_ a: UnsafeRawBufferPointer, _ b: UnsafeRawBufferPointer) -> Bool {
         guard a.count == b.count else { return false }
+        func isSame<Word: FixedWidthInteger & BitwiseCopyable>(_: Word.Type, at index: Int) -> Bool {
+            a.loadUnaligned(fromByteOffset: index, as: Word.self)
+                == b.loadUnaligned(fromByteOffset: index, as: Word.self)
+        }
+        let count = a.count
+        // The last word may overlap the one before it.
+        guard count >= 8 else {
+            if count >= 4 { return isSame(UInt32.self, at: 0) && isSame(UInt32.self, at: count &- 4) }
+            return count == 0 || a[0] == b[0] && a[count / 2] == b[count / 2] && a[count &- 1] == b[count &- 1]
+        }
         var index = 0
-        while index + 8 <= a.count {
-            let left = a.loadUnaligned(fromByteOffset: index, as: UInt64.self)
-            guard left == b.loadUnaligned(fromByteOffset: index, as: UInt64.self) else { return false }
-            index += 8
+        while index &+ 8 < count {
+            guard isSame(UInt64.self, at: index) else { return false }
+            index &+= 8
         }
-        while index < a.count {
-            guard a[index] == b[index] else { return false }
-            index += 1
-        }
-        return true
+        return isSame(UInt64.self, at: count &- 8)
     }
 
     @usableFromInline package func hash(into hasher: inout Hasher) {

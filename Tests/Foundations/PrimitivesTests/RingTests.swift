@@ -34,6 +34,23 @@ import Testing
         #expect(isUnique && ring.isEmpty)
     }
 
+    @Test("rings that share elements release them when the last one ends")
+    func sharedElements() {
+        var item = Item()
+        do {
+            var ring = Ring<Item>()
+            for _ in 0..<4 { ring.append(item) }
+            _ = ring.popFirst()
+            ring.append(item)
+            var copy = ring
+            copy[0] = Item()
+            ring.append(item)
+            #expect(ring[0] === item && copy[0] !== item && (ring.count, copy.count) == (5, 4))
+        }
+        let isUnique = isKnownUniquelyReferenced(&item)
+        #expect(isUnique)
+    }
+
     @Test("an array is emptied in order, and keeps its capacity", arguments: [0, 1, 2, 7])
     func emptying(count: Int) {
         let original = (0..<count).map { [$0] }

@@ -39,6 +39,55 @@ import Testing
         #expect(try partition.read("new", from: 1).map(\.1) == ["one", "two", "three"])
     }
 
+    @Test("plain publishes and other commands have their effects in the order of the log, across entries")
+    func orderOfEffects() throws {
+        var partition = try Partition()
+        try partition.entry { $0.adopt(format: PartitionFormat.newest) }
+        var (effects, sequence) = (AppliedEffects(), UInt64(0))
+        for keys in [["", "", "k1", ""], ["", "k2"], ["", ""]] {
+            var batch = RoomEntryWriter(timestamp: partition.now)
+            for key in keys {
+                sequence += 1
+                let body = MessageBody(payload: [UInt8(sequence)]).encoded()[...]
+                let command = PublishCommand(room: RoomName("a"), idempotencyKey: ArraySlice(key.utf8), body: body)
+                batch.publish(
+                    relay: RelayID(rawValue: 1),
+                    sequence: sequence,
+                    acknowledgedBelow: 0,
+                    command: command.encoded()[...]
+                )
+            }
+            let index = partition.state.applied + 1
+            try partition.state.apply(
+                index: index,
+                data: batch.bytes,
+                into: &effects,
+                needsEffects: true,
+                mayHaveReaders: false
+            ) { _ in false }
+        }
+        #expect(effects.count == 8 && effects.appends.map(\.sequence) == [7, 8])
+        effects.listAll()
+        let found = effects.listed.compactMap { effect -> [UInt64]? in
+            guard case .published(_, let sequence, RoomName("a"), _, let publication?) = effect else { return nil }
+            return [sequence, publication.offset, UInt64(publication.body.last ?? 0)]
+        }
+        #expect(found == (1...8).map { [$0, $0, $0] })
+    }
+
+    @Test("names of any length are equal only if all of their bytes are")
+    func equalNames() {
+        for count in 0...33 {
+            let bytes = (0..<count).map { UInt8($0) }
+            #expect(RoomName(bytes) == RoomName(([9] + bytes).dropFirst()) && RoomName(bytes) != RoomName(bytes + [0]))
+            for index in bytes.indices {
+                var other = bytes
+                other[index] ^= 0x80
+                #expect(RoomName(bytes) != RoomName(other))
+            }
+        }
+    }
+
     @Test("commands that are written together have the same bytes as single ones, and stop at the entry's limit")
     func writtenTogether() {
         let relay = RelayID(rawValue: 7)

@@ -61,6 +61,7 @@ final class FoldKeeper {
         return context.disk != .full && (excess > 0 || owner.withState { $0.incompletelyFoldedRoom } != nil)
     }
 
+    var isWriting: Bool { !writes.isEmpty }
     var isSpilling: Bool { writes.isSpilling }
 
     /// True if `advance` has nothing to do.

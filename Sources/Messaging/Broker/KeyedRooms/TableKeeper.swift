@@ -55,6 +55,8 @@ final class TableKeeper {
     }
 
     /// Entries have been applied.
+    var notesEffects: Bool { vacancies != nil }
+
     func note(_ effects: [PartitionState.Effect]) { vacancies?.note(effects, at: context.now) }
 
     /// True if there may be changes although no key has expired.

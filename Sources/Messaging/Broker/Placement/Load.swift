@@ -132,9 +132,9 @@ struct BusyNames {
 
     /// Counts a publish if it is drawn as a sample.
     @inline(__always)
-    mutating func sample(_ room: RoomName, _ partition: PartitionID) {
+    mutating func sample(_ room: @autoclosure () -> RoomName, _ partition: PartitionID) {
         guard random.next() % UInt64(BusyNames.publishSampling) == 0 else { return }
-        names.count(room.bytes, partition, weight: BusyNames.publishSampling)
+        names.count(room().bytes, partition, weight: BusyNames.publishSampling)
     }
 
     /// Counts the keys of a batch if it is drawn as a sample.

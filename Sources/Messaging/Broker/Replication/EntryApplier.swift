@@ -17,7 +17,7 @@ final class EntryApplier {
     private let digests: DigestMaker
     /// Lent to the partition of rooms that is applying entries. With one of its own, each would keep space for its
     /// largest batch, which after a restart is a megabyte.
-    private var roomEffects: [PartitionState.Effect] = []
+    private var roomEffects = AppliedEffects()
 
     init(
         _ context: ShardContext,

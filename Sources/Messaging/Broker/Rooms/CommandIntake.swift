@@ -55,8 +55,12 @@ final class CommandIntake {
         context = owner.context
     }
 
+    var isWaiting: Bool { !queues.isEmpty }
+
     /// Adds a relay's commands to the owner's next entries, or queues those that have to wait.
     func take(_ message: PublishStream) {
+        // Each use of the property would retain the owner.
+        let owner = owner
         let (mayRepeatErased, mayNeedLoading) = owner.withState {
             ($0.erasures.count > 0 && $0.outboxReceiptCount > 0, $0.mayNeedLoading)
         }
@@ -69,8 +73,12 @@ final class CommandIntake {
         admit(message, mayWait: mayWait)
     }
 
+    @inline(__always)
     private func admit(_ message: PublishStream, mayWait: Bool) {
-        guard mayWait else { return gather(message.commands.indices, of: message) }
+        if mayWait { enqueue(message) } else { gather(message.commands.indices, of: message) }
+    }
+
+    private func enqueue(_ message: PublishStream) {
         let waiting = Waiting(message: message, deadline: context.now + CommandIntake.replayWait)
         if let index = queues.firstIndex(where: { $0[0].message.relay == message.relay }) {
             // A relay raises `attempt` each time it resends all its unanswered commands. Dropping the older attempts
@@ -251,7 +259,7 @@ final class CommandIntake {
     }
 
     private func gather(_ rows: Range<Int>, of message: PublishStream) {
-        let limit = context.settings.batchBytes
+        let (owner, limit) = (owner, context.settings.batchBytes)
         var rows = rows
         while !rows.isEmpty, owner.acceptsWrites {
             // Size the entry's buffer in advance. A buffer that grew by doubling could be half empty, and the log keeps

@@ -12,10 +12,11 @@ struct OutgoingResults: ~Copyable {
     private var own: PublishedResults
     private var others: [PublishedResults] = []
 
+    @inline(__always)
     init(of partition: PartitionID, _ context: ShardContext) {
         self.context = context
         relay = context.relays[rooms: partition]
-        let list = exchange(&context.relays.buffers.results, with: [])
+        let list = exchange(&context.buffers.results, with: [])
         own = PublishedResults(partition: partition, relay: relay?.id ?? RelayID(rawValue: 0), results: list)
     }
 
@@ -34,11 +35,12 @@ struct OutgoingResults: ~Copyable {
     }
 
     /// Sends one message to each relay that has sent its stream to this owner.
+    @inline(__always)
     mutating func send(from owner: Owner) {
         if !own.results.isEmpty, owner.streams.node(of: own.relay) != nil { relay?.receive(own) }
         if own.results.capacity <= OutgoingResults.reusedResults {
             own.results.clear()
-            swap(&context.relays.buffers.results, &own.results)
+            swap(&context.buffers.results, &own.results)
         }
         others.drain { [context] results in
             if let node = owner.streams.node(of: results.relay) { context.send(.published(results), to: node) }

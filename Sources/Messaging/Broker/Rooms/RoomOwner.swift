@@ -57,7 +57,7 @@ final class RoomOwner: Owner {
     /// True if `effects` are those of a former owner's entries, whose messages that owner may have sent already.
     private var hasInheritedEffects = false
     /// The effects of the entries that are being applied. `EntryApplier` lends the buffer.
-    var effects: [PartitionState.Effect] = []
+    var effects = AppliedEffects()
 
     init(_ replica: Replica, _ state: PartitionState, _ context: ShardContext) {
         self.state = state
@@ -244,7 +244,7 @@ final class RoomOwner: Owner {
 
     override func proposed(_ index: LogIndex, _ data: [UInt8]) {
         cursors.noteProposed(index)
-        folds.writes.noteProposed(index)
+        if folds.isWriting { folds.writes.noteProposed(index) }
     }
 
     override func writeEntry() { gather(addEmptyCommand) }
@@ -276,22 +276,28 @@ final class RoomOwner: Owner {
     /// per room and interested node.
     override func sendResults() {
         if cursors.owesReceipts { cursors.sendReceipts() }
-        defer { if withState({ $0.canSpill }) { advanceFolds() } }
-        tables?.note(effects)
-        for watch in context.prefixWatches where acceptsWrites { watch.note(effects) }
+        if tables?.notesEffects == true || !context.prefixWatches.isEmpty {
+            effects.listAll()
+            tables?.note(effects.listed)
+            for watch in context.prefixWatches where acceptsWrites { watch.note(effects.listed) }
+        }
         var results = OutgoingResults(of: partition, context)
         let needsRooms = !audience.isEmpty || context.roomInvalidator != nil
         var changedStreams: [(room: RoomName, epoch: UInt64)] = []
         /// Returns the number of subscribers.
         @inline(__always)
-        func spread(_ publication: Publication, in room: RoomName, _ epoch: UInt64) -> Int {
+        func spread(
+            _ publication: @autoclosure () -> Publication,
+            in room: @autoclosure () -> RoomName,
+            _ epoch: UInt64
+        ) -> Int {
             context.counters.publishesAccepted += 1
-            context.busyNames.sample(room, partition)
-            if context.hub.observer != nil { notifyObserver(of: publication, in: room, epoch: epoch) }
-            return needsRooms ? outgoing.add(publication, in: room, epoch: epoch, audience) : 0
+            context.busyNames.sample(room(), partition)
+            if context.hub.observer != nil { notifyObserver(of: publication(), in: room(), epoch: epoch) }
+            return needsRooms ? outgoing.add(publication(), in: room(), epoch: epoch, audience) : 0
         }
         let count = effects.count
-        effects.drain { effect in
+        effects.listed.drain { effect in
             switch effect {
             case .published(let relay, let sequence, let room, let outcome, let publication):
                 var result = PublishedResults.Result(sequence: sequence, outcome: outcome)
@@ -305,7 +311,8 @@ final class RoomOwner: Owner {
             case .moved(let upTo): sweeper.continueSweep(movedBelow: upTo)
             case .released(let room, let epoch, let publication):
                 context.counters.scheduledPublishes += 1
-                _ = spread(withState { $0.unambiguous([publication], in: room)[0] }, in: room, epoch)
+                let released = withState { $0.unambiguous([publication], in: room)[0] }
+                _ = spread(released, in: room, epoch)
             case .changed(let room, let epoch, let publication):
                 tables?.applied(to: room, isRefused: publication == nil)
                 if let publication { _ = spread(publication, in: room, epoch) }
@@ -318,6 +325,15 @@ final class RoomOwner: Owner {
             case .cursorsMoved: break
             }
         }
+        for append in effects.appends {
+            let receivers = spread(effects.publication(of: append), in: effects.room(of: append), append.position.epoch)
+            let result = PublishedResults.Result(
+                sequence: append.sequence,
+                outcome: .appended(append.position),
+                receivers: UInt32(clamping: receivers)
+            )
+            results.add(result, for: append.relay, expected: count)
+        }
         if let invalidator = context.roomInvalidator { for row in outgoing.rows { invalidator.check(row.name) } }
         results.send(from: self)
         // Subscribers of rooms get these with their registrations. Those of patterns would get them twice.
@@ -328,6 +344,7 @@ final class RoomOwner: Owner {
         // An empty list makes a relay register again, which wakes the stream's readers on its node.
         for (room, epoch) in changedStreams { send([], of: room, epoch: epoch, to: audience.listeners(to: room).nodes) }
         if !offers.isEmpty { offers.advance() }
+        if withState({ $0.canSpill }) { advanceFolds() }
     }
 
     private func send(_ publications: [Publication], of room: RoomName, epoch: UInt64, to nodes: Audience.Nodes) {
@@ -621,8 +638,9 @@ final class RoomOwner: Owner {
 
     private func advanceFolds() {
         folds.advance()
-        intake.advance()
-        foldedReads.advance()
+        // Unlike a call, an inlined question retains nothing.
+        if intake.isWaiting { intake.advance() }
+        if foldedReads.isWaiting { foldedReads.advance() }
     }
 
     override var needsEveryTick: Bool {

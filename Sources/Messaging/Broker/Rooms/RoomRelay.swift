@@ -196,25 +196,25 @@ final class RoomRelay: Relay {
         deadline: Instant,
         isCounted: Bool
     ) {
-        var command = CommandStream.Command(
-            bytes: command,
-            hub: hub,
-            token: token,
-            deadline: deadline,
-            isCounted: isCounted
-        )
         let largest = context.settings.largestRoomCommand
-        guard command.bytes.count <= largest else { return fail(command, .messageTooLarge(limit: largest)) }
-        if token == .departure, context.acceptsWrites, !context.hub.inFlight.isFull,
-            commandCount < context.settings.publishWindow
-        {
-            // No client could retry it, so it waits for an owner however long that takes.
-            (command.deadline, command.isCounted) = (.distantFuture, false)
-        } else if let refusal = refusal(of: command.bytes, isPaced: isCounted) {
+        guard command.count <= largest else { return fail(token, isCounted, .messageTooLarge(limit: largest), at: hub) }
+        // No client could retry a departure, so it waits for an owner however long that takes.
+        let isKept =
+            token == .departure && context.acceptsWrites && !context.hub.inFlight.isFull
+            && commandCount < context.settings.publishWindow
+        if !isKept, let refusal = refusal(of: command, isPaced: isCounted) {
             context.counters.publishesRefused += 1
-            return fail(command, refusal)
+            return fail(token, isCounted, refusal, at: hub)
         }
-        enqueue(command)
+        enqueue(
+            CommandStream.Command(
+                bytes: command,
+                hub: hub,
+                token: token,
+                deadline: isKept ? .distantFuture : deadline,
+                isCounted: isCounted && !isKept
+            )
+        )
     }
 
     @inline(__always)
@@ -237,40 +237,34 @@ final class RoomRelay: Relay {
     override func freesSpace(_ command: ArraySlice<UInt8>) -> Bool { RoomOperation.onlyRemoves(command) }
 
     override func fail(_ command: CommandStream.Command, _ error: RequestError) {
-        context.notify(
-            command.isCounted ? .received(command.token, .failure(error)) : .published(command.token, .failure(error)),
-            to: command.hub
-        )
+        fail(command.token, command.isCounted, error, at: command.hub)
+    }
+
+    private func fail(_ token: RequestToken, _ isCounted: Bool, _ error: RequestError, at hub: Int) {
+        context.notify(isCounted ? .received(token, .failure(error)) : .published(token, .failure(error)), to: hub)
     }
 
     func receive(_ results: PublishedResults) {
         guard id == results.relay else { return }
         noteProgress()
+        var mayCallHub = context.mayCallHub
         for result in results.results {
             guard let (token, hub, isCounted) = decide(result.sequence) else { continue }
             if hub == RoomRelay.ownHub {
                 lifecycle?.decided(token.command, result.outcome)
             } else if result.outcome.isRefusal {
-                let error = error(for: result.outcome)
-                context.notify(
-                    isCounted ? .received(token, .failure(error)) : .published(token, .failure(error)),
-                    to: hub
-                )
+                fail(token, isCounted, error(for: result.outcome), at: hub)
+                mayCallHub = context.mayCallHub
             } else {
-                answer(token, with: result, isCounted: isCounted, to: hub)
+                switch (isCounted, mayCallHub && hub == context.settings.shard) {
+                case (true, true): context.hub.noteReceived(token, .success(Int(result.receivers)))
+                case (true, false): context.notify(.received(token, .success(Int(result.receivers))), to: hub)
+                case (false, true): context.hub.notePublished(token, .success(result.outcome))
+                case (false, false): context.notify(.published(token, .success(result.outcome)), to: hub)
+                }
             }
         }
         removeDecided()
-    }
-
-    @inline(__always)
-    private func answer(_ token: RequestToken, with result: PublishedResults.Result, isCounted: Bool, to hub: Int) {
-        switch (isCounted, context.mayCall(hub: hub)) {
-        case (true, true): context.hub.noteReceived(token, .success(Int(result.receivers)))
-        case (true, false): context.notify(.received(token, .success(Int(result.receivers))), to: hub)
-        case (false, true): context.hub.notePublished(token, .success(result.outcome))
-        case (false, false): context.notify(.published(token, .success(result.outcome)), to: hub)
-        }
     }
 
     /// A command was refused because of a limit, which is counted, or because of earlier commands of its producer.

@@ -86,16 +86,25 @@ struct CommandStream: ~Copyable {
     /// Returns the next unsent commands of this attempt as one message of bounded size.
     ///
     /// - Parameter window: how much may be sent and undecided. The last command may exceed its bytes.
-    /// - Parameter batch: an empty array to reuse for the commands.
     mutating func next(
         for partition: PartitionID,
-        window: InFlight.Amount = InFlight.Amount(commands: .max, bytes: .max),
-        reusing batch: @autoclosure () -> [ArraySlice<UInt8>] = []
+        window: InFlight.Amount = InFlight.Amount(commands: .max, bytes: .max)
     ) -> PublishStream? {
+        hasNext(in: window) ? takeNext(for: partition, window: window, reusing: []) : nil
+    }
+
+    func hasNext(in window: InFlight.Amount) -> Bool {
+        sent < min(commands.count, window.commands) && sentBytes < window.bytes
+    }
+
+    /// Like `next`, if `hasNext`. `batch` is an empty array for the commands.
+    mutating func takeNext(
+        for partition: PartitionID,
+        window: InFlight.Amount,
+        reusing batch: consuming [ArraySlice<UInt8>]
+    ) -> PublishStream {
         let end = min(commands.count, window.commands)
         let room = min(window.bytes - sentBytes, 1 << 20)
-        guard sent < end, room > 0 else { return nil }
-        var batch = batch()
         batch.reserveCapacity(min(end - sent, 4096))
         var bytes = 0
         let first = base + UInt64(sent)

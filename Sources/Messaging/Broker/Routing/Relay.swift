@@ -211,6 +211,7 @@ class Relay {
     /// - Parameter isPaced: the command is a Redis client's. These are read more slowly when much is in flight, and do
     ///   not expect refusals. The limits only hold for them when the stream is stuck, because clients that reconnect
     ///   after a timeout would let it grow forever.
+    @inline(__always)
     final func refusal(of command: ArraySlice<UInt8>, isPaced: Bool = false) -> RequestError? {
         if !context.acceptsWrites { return context.hub.writeRefusal }
         if context.lacksDiskSpace(partition), !freesSpace(command) { return .diskFull }
@@ -231,6 +232,7 @@ class Relay {
         context.hub.inFlight.replace(old, with: charged)
     }
 
+    @inline(__always)
     final func append(_ command: consuming CommandStream.Command) {
         if stream.isEmpty { lastProgress = now }
         stream.append(command)
@@ -295,12 +297,15 @@ class Relay {
             context.send(.publish(message), to: node)
             return true
         }
-        let buffers = context.relays.buffers
-        guard var message = stream.next(for: partition, window: window, reusing: exchange(&buffers.commands, with: []))
-        else { return false }
+        guard stream.hasNext(in: window) else { return false }
+        var message = stream.takeNext(
+            for: partition,
+            window: window,
+            reusing: exchange(&context.buffers.commands, with: [])
+        )
         owner.receive(message, from: node)
-        message.commands.clear()
-        swap(&buffers.commands, &message.commands)
+        swap(&context.buffers.commands, &message.commands)
+        context.buffers.commands.clear()
         return true
     }
 

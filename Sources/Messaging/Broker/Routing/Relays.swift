@@ -1,5 +1,4 @@
 import Hubs
-import PeerProtocol
 import Primitives
 
 /// The relays of a shard: one for each of its partitions, wherever the owner is.
@@ -7,14 +6,7 @@ import Primitives
 /// This is a class, because every publish and command looks a relay up, and reading a struct from the context would
 /// copy its three arrays.
 final class Relays {
-    /// What relays and the owners on their shard pass to each other. The lists are empty between calls.
-    final class Buffers {
-        var commands: [ArraySlice<UInt8>] = []
-        var results: [PublishedResults.Result] = []
-    }
-
     let all: [Relay]
-    let buffers = Buffers()
     /// Indexed by partition.
     private let rooms: [RoomRelay?]
     /// Indexed by partition, starting with the first key partition.

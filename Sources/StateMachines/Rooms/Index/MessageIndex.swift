@@ -66,6 +66,7 @@ private struct EntrySteps: SparseValue, Sendable {
         }
     }
 
+    /// A power of two.
     private static var chunkSize: Int { 128 }
 
     /// Each has `chunkSize` messages.
@@ -80,8 +81,9 @@ private struct EntrySteps: SparseValue, Sendable {
     static var blank: EntrySteps { EntrySteps() }
     var isBlank: Bool { count == 0 }
 
+    @inline(__always)
     mutating func append(_ entry: LogIndex) {
-        if count % Self.chunkSize == 0 {
+        if count & (Self.chunkSize - 1) == 0 {
             beginChunk(at: entry)
         } else {
             var step = entry &- last

@@ -50,9 +50,35 @@ package struct PublishCommand: Equatable, Sendable {
         self.body = body
     }
 
-    /// Inlined, so that a command which is only made to be encoded retains nothing.
-    @inline(__always)
     package func encode(into writer: inout ByteWriter) {
+        PublishCommand.encode(room, producer, idempotencyKey, body, author, terms, forward, changeTerms, into: &writer)
+    }
+
+    /// Same as `PublishCommand(…).encoded()`, without a command, which would retain all of its parts.
+    package static func encoded(
+        room: RoomName,
+        producer: ProducerStamp?,
+        idempotencyKey: ArraySlice<UInt8>,
+        body: ArraySlice<UInt8>,
+        author: Author
+    ) -> [UInt8] {
+        var writer = ByteWriter()
+        encode(room, producer, idempotencyKey, body, author, nil, nil, nil, into: &writer)
+        return writer.take()
+    }
+
+    @inline(__always)
+    private static func encode(
+        _ room: RoomName,
+        _ producer: ProducerStamp?,
+        _ idempotencyKey: ArraySlice<UInt8>,
+        _ body: ArraySlice<UInt8>,
+        _ author: Author,
+        _ terms: TableTerms?,
+        _ forward: ForwardStamp?,
+        _ changeTerms: ChangeTerms?,
+        into writer: inout ByteWriter
+    ) {
         var flags: UInt8 = 0
         if case .some = producer { flags |= 1 }
         if !idempotencyKey.isEmpty { flags |= 2 }
@@ -78,7 +104,6 @@ package struct PublishCommand: Equatable, Sendable {
         writer.writeRaw(body)
     }
 
-    @inline(__always)
     package func encoded() -> [UInt8] {
         var writer = ByteWriter()
         encode(into: &writer)

@@ -265,6 +265,7 @@ extension PartitionState {
         }
 
         /// Applies retention, except to messages that a cursor holds.
+        @inline(__always)
         mutating func trim(now: Timestamp) {
             let retained = firstRetained(at: now)
             let floor = retained > first && isHeld ? min(retained, firstHeld) : retained

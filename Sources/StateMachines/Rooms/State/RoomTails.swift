@@ -18,7 +18,11 @@ struct RoomTails: Sendable {
         /// Negative if the message was removed.
         var slot: Int32
         var bytes: Int32
-        var publication: Publication
+        var offset: UInt64
+        var timestamp: Timestamp
+        var body: ArraySlice<UInt8>
+
+        var publication: Publication { Publication(offset: offset, timestamp: timestamp, body: body) }
     }
 
     private struct Tail {
@@ -75,7 +79,7 @@ struct RoomTails: Sendable {
         }
         var index = 0
         while next < offsets.upperBound, index < recent.count {
-            if recent.read(index, { $0.slot == slot && $0.publication.offset == next }) {
+            if recent.read(index, { $0.slot == slot && $0.offset == next }) {
                 guard visit(recent[index].publication) else { return true }
                 next += 1
             }
@@ -86,15 +90,15 @@ struct RoomTails: Sendable {
     }
 
     @inline(__always)
-    mutating func append(_ publication: consuming Publication, to slot: Int) {
-        let bytes = Int32(clamping: publication.body.count + RoomTails.overheadPerMessage)
+    mutating func append(_ body: ArraySlice<UInt8>, offset: UInt64, timestamp: Timestamp, to slot: Int) {
+        let bytes = Int32(clamping: body.count + RoomTails.overheadPerMessage)
         recentBytes += Int(bytes)
-        recent.append(Recent(slot: Int32(slot), bytes: bytes, publication: publication))
+        recent.append(Recent(slot: Int32(slot), bytes: bytes, offset: offset, timestamp: timestamp, body: body))
     }
 
     private func firstOffset(of slot: Int) -> UInt64? {
         guard tails[slot].messages.isEmpty else { return tails[slot].first }
-        return (0..<recent.count).first { recent.read($0) { $0.slot == slot } }.map { recent[$0].publication.offset }
+        return (0..<recent.count).first { recent.read($0) { $0.slot == slot } }.map { recent[$0].offset }
     }
 
     /// Puts messages from the log in front of the cached ones, unless that would leave a gap before the room's `next`
@@ -119,22 +123,21 @@ struct RoomTails: Sendable {
     mutating func removeAll(of slot: Int) {
         tails.remove(slot)
         for index in 0..<recent.count where recent.read(index, { $0.slot == slot }) {
-            let nothing = Publication(offset: 0, timestamp: 0, body: [])
-            recent[index] = Recent(slot: -1, bytes: recent[index].bytes, publication: nothing)
+            recent[index] = Recent(slot: -1, bytes: recent[index].bytes, offset: 0, timestamp: 0, body: [])
         }
     }
 
     @inline(__always)
     mutating func trim(hasReaders: (_ slot: Int) -> Bool) {
-        while recentBytes > min(limit, RoomTails.recentLimit), let oldest = recent.popFirst() {
-            recentBytes -= Int(oldest.bytes)
-            let slot = Int(oldest.slot)
-            guard slot >= 0 else { continue }
-            if limit > RoomTails.recentLimit, hasReaders(slot) {
-                keep(oldest.publication, in: slot)
-            } else if tails.isOccupied(slot) {
+        while recentBytes > min(limit, RoomTails.recentLimit) {
+            let (slot, bytes) = recent.read(0) { (Int($0.slot), Int($0.bytes)) }
+            if slot >= 0, limit > RoomTails.recentLimit, hasReaders(slot) {
+                keep(recent[0].publication, in: slot)
+            } else if slot >= 0, tails.isOccupied(slot) {
                 tails.remove(slot)
             }
+            recentBytes -= bytes
+            _ = recent.popFirst()
         }
         if bytes > limit { evict() }
     }
