@@ -35,7 +35,9 @@ package enum JSONText {
     ) -> Int {
         typealias Block = SIMD16<Int8>
         var index = start
-        while index <= count &- 16 {
+        // The last block may overlap the one before it, in which nothing was found.
+        while index < count, start <= count &- 16 {
+            index = min(index, count &- 16)
             let block = base.loadUnaligned(fromByteOffset: index, as: Block.self)
             let isLow: SIMDMask<Block> = block .< Block(repeating: bound)
             let isNamed: SIMDMask<Block> = (block .== Block(repeating: one)) .| (block .== Block(repeating: other))

@@ -19,7 +19,14 @@ package enum StoredInfo {
     }
 
     /// What JSON clients receive.
-    package static func json(_ stored: ArraySlice<UInt8>) -> ArraySlice<UInt8> { stored.drop { $0 == tab } }
+    package static func json<Bytes: Collection<UInt8>>(_ stored: Bytes) -> Bytes.SubSequence {
+        stored.drop { $0 == tab }
+    }
+
+    /// Lends what Protobuf clients receive.
+    static func withBytes(of stored: UnsafeRawBufferPointer, _ body: (UnsafeRawBufferPointer) -> Void) {
+        if stored.first == tab { bytes([UInt8](stored)[...]).withUnsafeBytes(body) } else { body(stored) }
+    }
 
     /// What Protobuf clients receive.
     package static func bytes(_ stored: ArraySlice<UInt8>) -> ArraySlice<UInt8> {

@@ -36,43 +36,47 @@ struct MessageWriter {
     }
 
     /// Returns the index of the first field.
-    private static func begin(_ format: ClientFormat, _ out: inout ByteWriter) -> Int {
+    @inline(__always) private static func begin(_ format: ClientFormat, _ out: inout ByteWriter) -> Int {
         guard format == .json else { return ProtobufWriter.beginMessage(&out) }
         out.write(UInt8(ascii: "{"))
         return out.count
     }
 
-    private static func end(_ format: ClientFormat, from start: Int, _ out: inout ByteWriter) {
+    @inline(__always) private static func end(_ format: ClientFormat, from start: Int, _ out: inout ByteWriter) {
         if format == .json { out.write(UInt8(ascii: "}")) } else { ProtobufWriter.endMessage(from: start, &out) }
     }
 
     /// Begins a field that has a length in Protobuf.
-    private mutating func name(_ name: StaticString, _ number: UInt64, _ out: inout ByteWriter) {
+    ///
+    /// Names are inlined wherever publications need them, because a constant takes a third of the instructions.
+    @inline(__always) private mutating func name(_ name: StaticString, _ number: UInt64, _ out: inout ByteWriter) {
         if format == .json { object.name(name, &out) } else { ProtobufWriter.tagWithLength(number, &out) }
     }
 
     // MARK: Fields
 
-    /// In Protobuf, fields with the value 0 are omitted, because that is the default.
+    @inline(__always)
     mutating func number(_ name: StaticString, _ number: UInt64, _ value: UInt64, _ out: inout ByteWriter) {
-        guard format == .protobuf else { return object.number(name, value, &out) }
-        guard value > 0 else { return }
-        ProtobufWriter.field(number, varint: value, &out)
+        guard format == .json else { return MessageWriter.protobuf(number, value, &out) }
+        object.name(name, &out)
+        out.writeDecimal(value)
     }
 
     mutating func boolean(_ name: StaticString, _ number: UInt64, _ value: Bool, _ out: inout ByteWriter) {
         guard format == .protobuf else { return object.boolean(name, value, &out) }
-        self.number(name, number, value ? 1 : 0, &out)
+        MessageWriter.protobuf(number, value ? 1 : 0, &out)
+    }
+
+    @inline(__always)
+    mutating func text(_ name: StaticString, _ number: UInt64, _ value: UnsafeRawBufferPointer, _ out: inout ByteWriter)
+    {
+        guard format == .json else { return MessageWriter.protobuf(number, text: value, &out) }
+        object.name(name, &out)
+        JSONWriter.append(text: value, to: &out)
     }
 
     mutating func text(_ name: StaticString, _ number: UInt64, _ value: ArraySlice<UInt8>, _ out: inout ByteWriter) {
-        guard format == .protobuf else { return object.text(name, value, &out) }
-        // Protobuf readers refuse a whole message if one string is not UTF-8, and a room's name may contain any bytes.
-        if value.withUnsafeBytes(UTF8Text.isValid) {
-            bytes(number, value, &out)
-        } else {
-            bytes(number, Array(String(decoding: value, as: UTF8.self).utf8)[...], &out)
-        }
+        value.withUnsafeBytes { text(name, number, $0, &out) }
     }
 
     mutating func text(_ name: StaticString, _ number: UInt64, _ value: String, _ out: inout ByteWriter) {
@@ -102,28 +106,65 @@ struct MessageWriter {
     /// Writes the application's JSON unchanged.
     mutating func value(_ name: StaticString, _ number: UInt64, _ value: ArraySlice<UInt8>, _ out: inout ByteWriter) {
         guard format == .protobuf else { return object.value(name, value, &out) }
-        bytes(number, value, &out)
+        value.withUnsafeBytes { MessageWriter.protobuf(number, bytes: $0, &out) }
     }
 
     /// Writes a `StoredInfo`.
+    mutating func info(
+        _ name: StaticString,
+        _ number: UInt64,
+        _ stored: UnsafeRawBufferPointer,
+        _ out: inout ByteWriter
+    ) {
+        guard format == .json else {
+            return StoredInfo.withBytes(of: stored) { MessageWriter.protobuf(number, bytes: $0, &out) }
+        }
+        object.name(name, &out)
+        JSONWriter.append(value: UnsafeRawBufferPointer(rebasing: StoredInfo.json(stored)), to: &out)
+    }
+
     mutating func info(_ name: StaticString, _ number: UInt64, _ stored: ArraySlice<UInt8>, _ out: inout ByteWriter) {
-        value(name, number, format == .json ? StoredInfo.json(stored) : StoredInfo.bytes(stored), &out)
+        stored.withUnsafeBytes { info(name, number, $0, &out) }
     }
 
     /// Writes a publication's payload: in JSON as `"data":<json>`, `"data":"text"` or `"b64data":"…"`, in Protobuf as
     /// bytes.
-    mutating func payload(_ number: UInt64, _ data: ArraySlice<UInt8>, _ form: PayloadForm, _ out: inout ByteWriter) {
-        guard format == .json else { return bytes(number, data, &out) }
-        switch form {
-        case .json: object.value("data", data, &out)
-        case .text: object.text("data", data, &out)
-        case .binary: plainText("b64data", number, &out) { Base64.standard.append(data, to: &$0.bytes) }
-        }
+    @inline(__always)
+    mutating func payload(
+        _ number: UInt64,
+        _ data: UnsafeRawBufferPointer,
+        _ form: PayloadForm,
+        _ out: inout ByteWriter
+    ) {
+        guard format == .json else { return MessageWriter.protobuf(number, bytes: data, &out) }
+        guard form != .binary else { return base64("b64data", data, &out) }
+        object.name("data", &out)
+        if form == .json { JSONWriter.append(value: data, to: &out) } else { JSONWriter.append(text: data, to: &out) }
     }
 
-    private func bytes(_ number: UInt64, _ value: ArraySlice<UInt8>, _ out: inout ByteWriter) {
-        guard !value.isEmpty else { return }
-        ProtobufWriter.field(number, bytes: value, &out)
+    @inline(never)
+    private mutating func base64(_ name: StaticString, _ data: UnsafeRawBufferPointer, _ out: inout ByteWriter) {
+        plainText(name, 0, &out) { Base64.standard.append([UInt8](data)[...], to: &$0.bytes) }
+    }
+
+    // In Protobuf, 0 and empty values are omitted, because they are the defaults.
+
+    @inline(never) private static func protobuf(_ number: UInt64, _ value: UInt64, _ out: inout ByteWriter) {
+        if value > 0 { ProtobufWriter.field(number, varint: value, &out) }
+    }
+
+    @inline(never)
+    private static func protobuf(_ number: UInt64, bytes: UnsafeRawBufferPointer, _ out: inout ByteWriter) {
+        guard !bytes.isEmpty else { return }
+        ProtobufWriter.tagWithLength(number, &out)
+        out.writeBytes(bytes)
+    }
+
+    @inline(never)
+    private static func protobuf(_ number: UInt64, text: UnsafeRawBufferPointer, _ out: inout ByteWriter) {
+        // Protobuf readers refuse a whole message if one string is not UTF-8, and a room's name may contain any bytes.
+        guard !UTF8Text.isValid(text) else { return protobuf(number, bytes: text, &out) }
+        ProtobufWriter.field(number, text: String(decoding: text, as: UTF8.self), &out)
     }
 
     // MARK: Nested messages

@@ -153,24 +153,32 @@ package enum PushEncoder {
 extension OutgoingPublication {
     /// Used in pushes, histories and recoveries.
     func write(_ fields: inout MessageWriter, _ out: inout ByteWriter) {
-        fields.payload(4, data, form, &out)
+        bytes.withUnsafeBytes { write(from: $0, &fields, &out) }
+    }
+
+    @inline(__always)
+    private func write(from raw: UnsafeRawBufferPointer, _ fields: inout MessageWriter, _ out: inout ByteWriter) {
+        fields.payload(4, raw[parts.data], form, &out)
         if isDelta { fields.boolean("delta", 8, true, &out) }
-        if let key { fields.text("key", 11, key[...], &out) }
+        if let key = parts.key { fields.text("key", 11, raw[key], &out) }
         if isRemoval { fields.boolean("removed", 12, true, &out) }
         if offset > 0 { fields.number("offset", 6, offset, &out) }
         if time > 0 { fields.number("time", 9, time, &out) }
         if let id { fields.plainText("id", 1001, &out) { id.write(to: &$0) } }
         if attempt > 0 { fields.number("attempt", 1002, attempt, &out) }
         if omittedBytes > 0 { fields.number("omitted_bytes", 0, UInt64(omittedBytes), &out) }
-        if isChange, let change { fields.message("change", 1003, &out, change.write) }
+        if let boxedChange { fields.message("change", 1003, &out) { boxedChange.value.write(&$0, &$1) } }
         // SDKs hide `b64data`, so a piece that ends inside a character would be missing from its text.
         let needsByteTag = form == .binary ? isTagged && (isChange || repeatsBytes) : repeatsBytes
         if needsByteTag, !omitsByteTag, fields.format == .json {
             fields.strings("tags", 7, tagsWithBytes[...], &out)
-        } else if header.hasTags {
+        } else if !parts.tags.isEmpty {
             fields.strings("tags", 7, tags, &out)
         }
-        if let info { fields.message("info", 5, &out) { info.write(&$0, &$1) } }
+        guard let (user, client, connection, channel) = parts.sender else { return }
+        fields.message("info", 5, &out) {
+            ClientInfo.write(raw[user], raw[client], raw[connection], raw[channel], &$0, &$1)
+        }
     }
 
     private var tagsWithBytes: [UInt8] {
@@ -185,16 +193,33 @@ extension ByteWriter {
     /// Grows once for a page, rather than several times while it is written.
     mutating func reserveCapacity(for page: [OutgoingPublication]) {
         guard page.count > 1 else { return }
-        reserve(page.indices.reduce(128) { $0 + page[$1].data.count + 192 })
+        reserve(page.indices.reduce(128) { $0 + page[$1].parts.data.count + 192 })
     }
 }
 
 extension ClientInfo {
-    @inline(__always) func write(_ fields: inout MessageWriter, _ out: inout ByteWriter) {
+    func write(_ fields: inout MessageWriter, _ out: inout ByteWriter) {
+        user.withUnsafeBytes { user in
+            client.withUnsafeBytes { client in
+                connectionInfo.withUnsafeBytes { connection in
+                    channelInfo.withUnsafeBytes { ClientInfo.write(user, client, connection, $0, &fields, &out) }
+                }
+            }
+        }
+        if let data { fields.value("data", 1001, data[...], &out) }
+    }
+
+    fileprivate static func write(
+        _ user: UnsafeRawBufferPointer,
+        _ client: UnsafeRawBufferPointer,
+        _ connectionInfo: UnsafeRawBufferPointer,
+        _ channelInfo: UnsafeRawBufferPointer,
+        _ fields: inout MessageWriter,
+        _ out: inout ByteWriter
+    ) {
         fields.text("user", 1, user, &out)
         fields.text("client", 2, client, &out)
         if !connectionInfo.isEmpty { fields.info("conn_info", 3, connectionInfo, &out) }
         if !channelInfo.isEmpty { fields.info("chan_info", 4, channelInfo, &out) }
-        if let data { fields.value("data", 1001, data[...], &out) }
     }
 }

@@ -1,40 +1,42 @@
 import ClientProtocol
 import JSON
+import Primitives
 import Rooms
 
 extension OutgoingPublication {
     /// Converts a publication to the form in pushes and replies. It refers to the body, and copies none of it.
-    init(_ publication: Publication, isStored: Bool, id: MessageID? = nil) {
-        let body = publication.body
+    ///
+    /// Inlined, so that the result is built in its place.
+    @inline(__always) init(_ publication: borrowing Publication, isStored: Bool, id: MessageID? = nil) {
+        let (body, offset) = (publication.body, publication.offset)
         let layout = MessageLayout(of: body)
-        let data = body[layout.payload]
-        let hasTags = !layout.tags.isEmpty && !Base64JSON.published(tags: body[layout.tags]).isEmpty
-        let sender = PublicationHeader.Sender(
-            user: layout.user,
-            client: layout.client,
-            connectionInfo: layout.info,
-            channelInfo: layout.roomInfo
-        )
+        let hasTags = !layout.tags.isEmpty && OutgoingPublication.hasOwnTags(body, at: layout.tags)
+        var parts = Parts(data: layout.payload, tags: hasTags ? layout.tags : .empty, key: layout.key)
+        if !layout.user.isEmpty { parts.sender = (layout.user, layout.client, layout.info, layout.roomInfo) }
         self.init(
-            data: data,
-            form: layout.isJSON ? .json : PayloadForm.classifyOpaque(data, tags: body[layout.tags]),
-            offset: isStored ? publication.offset : 0,
+            body,
+            parts,
+            form: layout.isJSON ? .json : OutgoingPublication.form(of: body, data: layout.payload, tags: layout.tags),
+            offset: isStored ? offset : 0,
             time: publication.timestamp,
             id: id,
-            header: PublicationHeader(
-                in: body,
-                tags: hasTags ? layout.tags : 0..<0,
-                sender: layout.user.isEmpty ? nil : sender
-            )
+            isRemoval: layout.isRemoval,
+            change: layout.change.map { BoxedChange(OutgoingChange($0, at: offset)) }
         )
-        isRemoval = layout.isRemoval
-        if let range = layout.key { key = Array(body[range]) }
-        if let change = layout.change { self.change = OutgoingChange(change, at: publication.offset) }
     }
 
     /// The same for a history, given the room's current epoch. Histories include expired messages.
-    @inline(__always) init(_ publication: Publication, epoch: UInt64) {
+    @inline(__always) init(_ publication: borrowing Publication, epoch: UInt64) {
         let id = MessageID.stored(epoch: publication.originalEpoch(in: epoch), offset: publication.offset)
         self.init(publication, isStored: true, id: id)
+    }
+
+    @inline(never) private static func hasOwnTags(_ body: ArraySlice<UInt8>, at tags: ByteRange) -> Bool {
+        !Base64JSON.published(tags: body[tags]).isEmpty
+    }
+
+    @inline(never) private static func form(of body: ArraySlice<UInt8>, data: ByteRange, tags: ByteRange) -> PayloadForm
+    {
+        PayloadForm.classifyOpaque(body[data], tags: body[tags])
     }
 }
