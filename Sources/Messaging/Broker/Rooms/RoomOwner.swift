@@ -588,14 +588,14 @@ final class RoomOwner: Owner {
         }
         if request.register || isOtherEpoch { reply.continuedEpochs = withState { $0.continuedEpochs(of: room) } }
         if request.register, isOtherEpoch { reply.lineage = withState { $0.lineage(of: room) } }
-        if !audience.hasListeners(room) { expectedReaders.add(room, at: now) }
+        if !request.register, !audience.hasListeners(room) { expectedReaders.add(room, at: now) }
         if request.foldOrder != nil, !isOtherEpoch {
             return foldedReads.answer(request, with: reply, at: time, to: node)
         }
         let last = request.last?.offsets(in: head)
         let (start, wanted) = last.map { ($0.lowerBound, $0.count) } ?? (request.from, Int(request.limit))
         guard start > 0, start < head.next, wanted > 0, !isOtherEpoch else {
-            return context.send(.fetched(reply), to: node)
+            return context.send(reply, to: node)
         }
         let (from, limit) = (max(start, head.first), min(wanted, context.settings.historyLimit))
         reply.lineage = withState { $0.lineage(of: room) }
@@ -604,7 +604,7 @@ final class RoomOwner: Owner {
         case .publications(let publications):
             reply.publications = withState { $0.unambiguous(publications, in: room) }
             reply.pass(from, upTo: head.next)
-            context.send(.fetched(reply), to: node)
+            context.send(reply, to: node)
         case .log: histories.read(from: from, limit: limit, consumer: request.consumer, reply, for: node)
         }
     }

@@ -433,7 +433,7 @@ final class RoomRelay: Relay {
     /// An owner on this shard may answer within the call.
     private func send(_ question: Question, token: UInt64, to owner: NodeID) {
         switch question {
-        case .fetch(let fetch, _): context.send(.fetch(request(for: fetch, token: token)), to: owner)
+        case .fetch(let fetch, _): context.send(request(for: fetch, token: token), to: owner)
         case .counts(let name, _, _):
             let count = SubscriberCount(room: name, count: UInt32(clamping: rooms.subscribers(of: name)))
             context.send(.subscribers(partition, token: token, [count]), to: owner)
