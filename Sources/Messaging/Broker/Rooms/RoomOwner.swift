@@ -239,7 +239,7 @@ final class RoomOwner: Owner {
         if case nil = batch { batch = RoomEntryWriter(timestamp: timeOfEntry(), capacity: capacity) }
         add(&batch!)
         if batch!.byteCount >= context.settings.batchBytes, let entry = takeOpenEntry() { enqueue(entry) }
-        replica.scheduleWork()
+        replica.scheduleEntries()
     }
 
     override func proposed(_ index: LogIndex, _ data: [UInt8]) {

@@ -32,7 +32,7 @@ class Owner {
     final var writePeriod: WritePeriod { WritePeriod(term: term, resumptions: resumptions) }
 
     /// Entries that Raft could not accept yet, in order.
-    private final var queued: Deque<[UInt8]> = []
+    private final var queued = UniqueDeque<[UInt8]>()
     final var streams = InboundStreams()
     final var meter = LoadMeter()
     /// The runs whose clients this ownership serves.
