@@ -33,8 +33,10 @@ final class HistoryReader {
         init(_ reads: [(read: Read, entries: [LogIndex])], completion: @escaping ([Read]) -> Void) {
             self.reads = reads.map { $0.read }
             self.completion = completion
-            let rows = reads.flatMap { row in row.entries.map { (entry: $0, read: row.read) } }
-            wanted = Deque(rows.sorted { $0.entry < $1.entry })
+            wanted = Deque(minimumCapacity: reads.reduce(0) { $0 + $1.entries.count })
+            for (read, entries) in reads { for entry in entries { wanted.append((entry, read)) } }
+            // The entries of one read are in order.
+            if reads.count > 1 { wanted.sort { $0.entry < $1.entry } }
         }
     }
 
@@ -180,6 +182,7 @@ final class HistoryReader {
     /// Reads the next entries of a round, or ends it.
     private func fetch(_ round: Round) {
         var entries: [LogIndex] = []
+        entries.reserveCapacity(min(round.wanted.count, LogScan.wantedMax))
         for (entry, read) in round.wanted where entry != entries.last && !read.isOver {
             entries.append(entry)
             if entries.count == LogScan.wantedMax { break }
@@ -308,7 +311,10 @@ final class HistoryReader {
             // that the reply covers the messages published since.
             let next = part.end == nil ? head.next : max(reply.head.next, head.first)
             reply.head = RoomHead(epoch: head.epoch, first: head.first, next: next)
-            reply.publications = publications.filter { $0.offset >= head.first && $0.offset < next }
+            reply.publications = publications
+            if publications.first?.offset ?? .max < head.first || publications.last?.offset ?? 0 >= next {
+                reply.publications.removeAll { $0.offset < head.first || $0.offset >= next }
+            }
             reply.pass(part.from, upTo: reached)
             context.send(.fetched(reply), to: node)
         }

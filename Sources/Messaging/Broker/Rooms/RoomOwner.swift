@@ -599,14 +599,13 @@ final class RoomOwner: Owner {
         }
         let (from, limit) = (max(start, head.first), min(wanted, context.settings.historyLimit))
         reply.lineage = withState { $0.lineage(of: room) }
-        let maxBytes = context.settings.fetchBytes
-        switch withState({ $0.read(room, from: from, limit: limit, maxBytes: maxBytes, at: readsHeld ? 0 : time) }) {
-        case .publications(let publications):
-            reply.publications = withState { $0.unambiguous(publications, in: room) }
-            reply.pass(from, upTo: head.next)
-            context.send(reply, to: node)
-        case .log: histories.read(from: from, limit: limit, consumer: request.consumer, reply, for: node)
+        let (maxBytes, horizonTime) = (context.settings.fetchBytes, readsHeld ? 0 : time)
+        guard let cached = state.readCached(room, from: from, limit: limit, maxBytes: maxBytes, at: horizonTime) else {
+            return histories.read(from: from, limit: limit, consumer: request.consumer, reply, for: node)
         }
+        reply.publications = withState { $0.unambiguous(cached, in: room) }
+        reply.pass(from, upTo: head.next)
+        context.send(reply, to: node)
     }
 
     /// A client is about to get a position before the room's first message. If the name is a plain channel, this makes

@@ -15,6 +15,8 @@ struct CommandReader {
     private let data: [UInt8]
     private let index: LogIndex
     private let wanted: ArraySlice<UInt8>?
+    /// The length and the last byte of `wanted`, because names tend to differ at the end.
+    private let ending: (count: Int, last: UInt8)?
     private var publishes: UInt32 = 0
     private var runs: UInt32 = 0
     /// The remaining runs of the current `move` command, last first.
@@ -31,6 +33,7 @@ struct CommandReader {
     init(_ raw: UnsafeRawBufferPointer, _ data: [UInt8], index: LogIndex = 0, lookingFor room: RoomName? = nil) {
         self.index = index
         wanted = room?.bytes
+        ending = room.map { ($0.count, $0.bytes.last ?? 0) }
         reader = ByteReader(raw)
         self.data = data
     }
@@ -50,20 +53,22 @@ struct CommandReader {
     }
 
     /// An encoded `PublishCommand` begins with its flags and its room.
-    private func isWanted(publish bytes: UnsafeRawBufferPointer) throws(DecodeError) -> Bool {
-        guard let wanted else { return true }
+    @inline(__always) private func isWanted(publish bytes: UnsafeRawBufferPointer) throws(DecodeError) -> Bool {
+        guard let ending else { return true }
         var command = ByteReader(bytes)
         _ = try command.readByte()
         let count = try command.readCount(limit: 1024, "room")
-        let name = try command.readRaw(count: count)
-        // Names tend to differ at the end.
-        return count == wanted.count && name.last == wanted.last && name.elementsEqual(wanted)
+        guard count <= command.remaining else { throw .truncated }
+        let end = command.position + count
+        guard count == ending.count, count == 0 || bytes[end - 1] == ending.last else { return false }
+        let name = UnsafeRawBufferPointer(rebasing: bytes[command.position..<end])
+        return wanted?.withUnsafeBytes { RoomName.isEqual($0, name) } ?? true
     }
 
     /// Returns nil at the end of the entry.
     mutating func next() throws(DecodeError) -> Message? {
         while true {
-            if let (room, run) = moved.popLast() {
+            if !moved.isEmpty, let (room, run) = moved.popLast() {
                 defer { runs += 1 }
                 return .run(ordinal: runs, room, run)
             }

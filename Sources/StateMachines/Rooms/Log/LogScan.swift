@@ -56,7 +56,7 @@ package struct LogScan: Sendable {
     /// Returns nil if the room has no messages in the log.
     init?(
         _ slot: Int,
-        of state: PartitionState,
+        of state: borrowing PartitionState,
         from: UInt64,
         horizon: Timestamp,
         limit: Int,
@@ -163,7 +163,9 @@ package struct LogScan: Sendable {
         guard !isComplete, index <= last else { return [] }
         let mayBeExpired = clock < horizon ? PartitionState.anchorInterval : 0
         let stop = max(from, nextOffset) + UInt64(expectedCount) + mayBeExpired
-        var list = [index]
+        var list: [LogIndex] = []
+        list.reserveCapacity(min(expectedCount + 1, 64))
+        list.append(index)
         func add(_ entry: LogIndex) -> Bool {
             if entry > list[list.count - 1], entry <= last { list.append(entry) }
             return entry == list[list.count - 1]
@@ -273,10 +275,11 @@ package struct LogScan: Sendable {
         guard found.offset >= from else { return }
         var publication = found.shown(hiding: erased)
         // A slice would keep the whole entry in memory.
-        publication.body = Array(publication.body)[...]
+        publication.body = publication.body.withUnsafeBytes { [UInt8]($0) }[...]
         if publication.timestamp >= horizon {
-            publications.append(publication)
+            if publications.isEmpty { publications.reserveCapacity(min(expectedCount + 1, 256)) }
             bytes += publication.body.count
+            publications.append(publication)
         } else if expired.count < PartitionState.anchorInterval {
             expired.append(publication)
         }

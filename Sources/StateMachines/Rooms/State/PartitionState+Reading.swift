@@ -17,22 +17,48 @@ extension PartitionState {
         maxBytes: Int,
         at time: Timestamp = 0
     ) -> TailRead {
-        guard let slot = roomIndex[room], offset < rooms[slot].next, limit > 0 else { return .publications([]) }
-        let from = max(offset, rooms[slot].first)
+        if let cached = cached(room, from: offset, limit: limit, maxBytes: maxBytes, at: time) {
+            return .publications(cached)
+        }
+        guard let slot = roomIndex[room] else { return .publications([]) }
+        let (from, horizon) = (max(offset, rooms[slot].first), rooms[slot].horizon(at: time))
+        let scan = LogScan(slot, of: self, from: from, horizon: horizon, limit: limit, maxBytes: maxBytes)
+        return scan.map { TailRead.log($0) } ?? .publications([])
+    }
+
+    /// Like `read`, but returns nil if the messages are not in memory. Mutating, because an owner would otherwise copy
+    /// the whole state for the call.
+    @inline(never) package mutating func readCached(
+        _ room: RoomName,
+        from offset: UInt64,
+        limit: Int,
+        maxBytes: Int,
+        at time: Timestamp
+    ) -> [Publication]? {
+        cached(room, from: offset, limit: limit, maxBytes: maxBytes, at: time)
+    }
+
+    @inline(__always) private func cached(
+        _ room: RoomName,
+        from offset: UInt64,
+        limit: Int,
+        maxBytes: Int,
+        at time: Timestamp
+    ) -> [Publication]? {
+        guard let slot = roomIndex[room], offset < rooms[slot].next, limit > 0 else { return [] }
+        let (from, next) = (max(offset, rooms[slot].first), rooms[slot].next)
         let horizon = rooms[slot].horizon(at: time)
         var result: [Publication] = []
         var bytes = 0
-        let isCached = tails.read(slot, from..<rooms[slot].next) { publication in
+        let isCached = tails.read(slot, from..<next) { publication in
             guard publication.timestamp >= horizon else { return true }
             guard bytes == 0 || bytes + publication.body.count <= maxBytes else { return false }
-            if result.isEmpty { result.reserveCapacity(min(limit, Int(rooms[slot].next - from), 256)) }
+            if result.isEmpty { result.reserveCapacity(min(limit, Int(next - from), 256)) }
             bytes += publication.body.count
             result.append(publication)
             return result.count < limit
         }
-        if isCached { return .publications(result) }
-        let scan = LogScan(slot, of: self, from: from, horizon: horizon, limit: limit, maxBytes: maxBytes)
-        return scan.map { TailRead.log($0) } ?? .publications([])
+        return isCached ? result : nil
     }
 
     /// Keeps what a scan has found for the next reader, unless the room has been replaced since the scan began.
