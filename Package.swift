@@ -86,10 +86,11 @@ var uses: [String: [String]] = [:]
     return .target(name: name, swiftSettings: settings(for: name))
 }
 
-@MainActor func program(_ name: String, _ used: [String], path: String? = nil) -> Target {
+@MainActor func program(_ name: String, _ used: [String], path: String? = nil, files: [String] = []) -> Target {
     uses[name] = used
     let linking = shipped.contains(name) ? [fastLinking, staticLinking] : [fastLinking]
-    return .executableTarget(name: name, path: path, swiftSettings: settings(for: name), linkerSettings: linking)
+    let settings = settings(for: name)
+    return .executableTarget(name: name, path: path, exclude: files, swiftSettings: settings, linkerSettings: linking)
 }
 
 @MainActor func suite(_ name: String, _ used: [String], files: [String] = []) -> Target {
@@ -277,7 +278,8 @@ targets[""] = [
     program(
         "bench",
         ["ArgumentParser", "COpenSSL", "Histogram", "HistoryChecker", "Locks", "RESP", "WebSocket"],
-        path: "bench"
+        path: "bench",
+        files: ["Counts/recorded.json"]
     )
 ]
 

@@ -15,7 +15,8 @@ struct Bench: ParsableCommand {
             code is 1 when a threshold is violated or anything was lost, duplicated or reordered.
             """,
         subcommands: [
-            Compare.self, Fanout.self, Encodings.self, Propagation.self, Publish.self, Failover.self, Faults.self,
+            Compare.self, Counts.self, Fanout.self, Encodings.self, Propagation.self, Publish.self, Failover.self,
+            Faults.self,
             Regions.self,
             Idle.self, Controls.self,
             Admission.self, RedisBenchmarks.self, Floor.self, Scale.self, Hot.self, Overload.self,

@@ -82,6 +82,7 @@ struct List: ParsableCommand {
             columns: ["benchmark", "load", "answers"],
             rows: [
                 ["compare", "fan-out, stored publishes, kills", "cluster mode and Redis mode side by side"],
+                ["counts", "everyday operations, under valgrind", "instructions and allocations for each"],
                 [
                     "fanout", "one room, N subscribers, k publishes in flight",
                     "CPU and latency per delivery, beside Redis",

@@ -1,0 +1,46 @@
+import FoundationEssentials
+
+/// Runs nodes under valgrind's callgrind, and fetches their profiles.
+struct Callgrind {
+    private let workspace: Workspace
+    /// For `VencejoCluster.Place`. Nothing is counted before `begin`, so that nodes start quickly.
+    let launcher: [String]
+
+    init(in workspace: Workspace) throws {
+        guard let valgrind = SystemTool.find("valgrind") else { throw BenchError("counting needs valgrind") }
+        self.workspace = workspace
+        // Each byte of a `rep movsb` would count as an instruction, and so would polling.
+        let copies = ["movsb", "stosb"].map { "glibc.cpu.x86_rep_\($0)_threshold=1000000000" }.joined(separator: ":")
+        launcher = [
+            "/usr/bin/env", "GLIBC_TUNABLES=\(copies)", "VENCEJO_CLUSTER_BUSY_POLLING=false", valgrind,
+            "--tool=callgrind", "--instr-atstart=no", "--callgrind-out-file=\(workspace.path)/callgrind.%p",
+        ]
+    }
+
+    func begin(_ servers: [ServerProcess]) throws { try control("--instr=on", servers) }
+
+    /// Returns the sum of what the servers do during `work`.
+    ///
+    /// - Parameter path: where to keep each server's profile, with a dot and the server's name appended.
+    func profile(_ servers: [ServerProcess], keptAt path: String? = nil, of work: () throws -> Void) throws
+        -> CallgrindProfile
+    {
+        try control("--zero", servers)
+        try work()
+        try control("--dump", servers)
+        let names = try FileManager.default.contentsOfDirectory(atPath: workspace.path)
+        return try servers.reduce(into: CallgrindProfile()) { sum, server in
+            guard let name = names.first(where: { $0.hasPrefix("callgrind.\(server.pid).") }) else {
+                throw BenchError("valgrind has written no profile")
+            }
+            let text = try String(contentsOfFile: "\(workspace.path)/\(name)", encoding: .utf8)
+            try FileManager.default.removeItem(atPath: "\(workspace.path)/\(name)")
+            if let path { try text.write(toFile: "\(path).\(server.name)", atomically: false, encoding: .utf8) }
+            sum.add(CallgrindProfile(text))
+        }
+    }
+
+    private func control(_ option: String, _ servers: [ServerProcess]) throws {
+        try SystemTool.run(["callgrind_control", option] + servers.map { String($0.pid) })
+    }
+}
