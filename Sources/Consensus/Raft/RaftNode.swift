@@ -522,6 +522,9 @@ package struct RaftNode: Sendable {
         return leadership.replicator.releaseDeferred() || role == .follower && log.applying < log.appliableEnd
     }
 
+    /// Whether this leader holds something back from a follower until a later `releaseDeferred`.
+    package var hasDeferred: Bool { leadership.replicator.hasDeferred }
+
     /// If there are entries to write, and `bytes` or more to apply, hands out nothing to apply until `resumeApplying`,
     /// and returns true. Disks and followers can then work on the new entries while the shell applies the old ones.
     @inline(__always) package mutating func postponeApplying(ofAtLeast bytes: Int) -> Bool {

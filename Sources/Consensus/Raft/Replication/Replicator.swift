@@ -19,7 +19,7 @@ struct Replicator: Sendable {
     /// There may be something to send to followers.
     private(set) var isDue = false
     /// Something was held back from a follower.
-    private var hasDeferred = false
+    private(set) var hasDeferred = false
     /// Nothing is held back in the next round of appends.
     private var sendsAll = false
     /// An entry was committed since the last `releaseDeferred`, so `Progress.isPrompt` is current.

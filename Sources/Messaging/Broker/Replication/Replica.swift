@@ -129,7 +129,7 @@ final class Replica {
         if campaignAt != nil || isFaulty || replay.isReplaying || sender.isSending || receiver.isReceiving {
             return true
         }
-        if withRaft({ $0.leader == nil || $0.awaitsPromise || $0.isThrottled }) { return true }
+        if withRaft({ $0.leader == nil || $0.awaitsPromise || $0.isThrottled || $0.hasDeferred }) { return true }
         guard let owner else { return true }
         return owner.isServing ? owner.needsEveryTick : keyOwner != nil || raft.role == .leader
     }
