@@ -157,7 +157,7 @@ struct HistoryReadTests {
     )
     func lastMessages(level: (number: UInt16, requests: UInt64), cache: Int) throws {
         let cluster = try cluster {
-            $0.highestFeatureLevel = level.number
+            $0.agreedFeatureLevel = level.number
             $0.tailBytesPerPartition = cache
         }
         spread(8, over: ["long:a"], cluster)
