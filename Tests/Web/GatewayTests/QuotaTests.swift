@@ -10,6 +10,7 @@ struct QuotaTests {
         let proxies = ["127.0.0.0/8", "10.0.0.0/8"].compactMap { IPNetwork($0) }
         return try await TestNode.start {
             $0.quota = ConnectionCounts(perAddress: perAddress, perUser: perUser, proxies: proxies)
+            $0.trustedProxies = proxies
             $0.tokens = tokens
         }
     }
