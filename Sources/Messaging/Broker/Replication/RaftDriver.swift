@@ -81,7 +81,8 @@ final class RaftDriver {
         // Commands may be waiting for a pause to end.
         if replica.raft.role == .leader, replica.owner?.unproposedEntries ?? 0 > 0 { replica.schedulePump() }
         replica.schedulePumpIfReady()
-        keepUp(replica)
+        // Until the pump, Raft may be ahead of the state machine, as after it has accepted a snapshot.
+        if replica.isDirty { replica.needsUpkeep = true } else { keepUp(replica) }
     }
 
     /// Does the periodic work of the replicas. Called about every 10 ms.
