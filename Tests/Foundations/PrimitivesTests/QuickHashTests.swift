@@ -2,8 +2,9 @@ import Primitives
 import Testing
 
 @Suite struct QuickHashTests {
+    /// Real seeds are random. A word that equals the seed would cancel it.
     private func hash(_ bytes: [UInt8], seed: UInt64 = 1) -> UInt64 {
-        bytes.withUnsafeBytes { QuickHash.hash($0, seed: seed) }
+        bytes.withUnsafeBytes { QuickHash.hash($0, seed: SplitMix64.mix(seed &+ 1)) }
     }
 
     @Test func everyByteAndTheLengthAndTheSeedChangeTheHash() {

@@ -68,8 +68,11 @@ import Testing
         let setup = try NodeSetup(configuration, own: own, addresses: OwnAddresses(own), live: live, logger: logger)
         var gateway = GatewayConfiguration(setup, node: id, shard: 0)
         gateway.run = RunID(0)
-        return
-            "\(broker) \(gateway) \(LogSettings(configuration)) \(NodeRESPServer.settings(configuration, own: own, id))"
+        let resp = NodeRESPServer.settings(configuration, own: own, id)
+        var text = "\(broker) \(gateway) \(LogSettings(configuration)) \(resp)"
+        // The text of a class is only its name.
+        dump(broker.hub.namespaces, to: &text)
+        return text
     }
 
     /// Values as they would appear in an environment variable.
