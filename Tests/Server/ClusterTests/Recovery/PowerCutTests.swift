@@ -22,7 +22,7 @@ extension RealProcesses {
 
         @Test("with a sync every second, a power cut loses acknowledged messages")
         func control() async throws {
-            let lines = try await drill("--nodes", "1", "--sync", "everysec", "--cuts", "1")
+            let lines = try await drill("--nodes", "1", "--sync", "everysec", "--cuts", "10")
             #expect(lines.last?.contains("publish: lost") == true, "\(lines.suffix(40).joined(separator: "\n"))")
         }
     }
