@@ -154,7 +154,7 @@ final class ShardContext {
     func notify(_ message: consuming HubMessage, to hub: Int) { post(.hub(message), to: hub) }
 
     /// True if calling this shard's hub now has the same effect as `notify`, because no message waits for it.
-    var mayCallHub: Bool { !agenda.hasMessages && !absence.isBehind }
+    var mayCallHub: Bool { !agenda.hasMessages && absence?.isBehind == false }
 
     /// Answers a request of the RESP server.
     func answer(_ token: RequestToken, _ result: Result<KeyOutcome, RequestError>, to hub: Int) {
