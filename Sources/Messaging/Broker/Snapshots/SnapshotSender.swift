@@ -34,6 +34,9 @@ final class SnapshotSender {
     private var transfers: [NodeID: Transfer] = [:]
     /// One at a time, because each takes as much memory as the state.
     private var isEncoding = false
+    /// Nodes whose requests arrived between a commit and its application. The next tick tries again, because their own
+    /// repetitions could keep step with a steady load.
+    private var tooEarly: [NodeID] = []
 
     init(_ replica: Replica, _ context: ShardContext) {
         self.replica = replica
@@ -62,6 +65,10 @@ final class SnapshotSender {
         guard replica.raft.role == .leader, replica.raft.membership.members.contains(node) else { return }
         if !isSending(to: node) { replica.raft.onPeerDamaged(node) }
         begin(to: node)
+        let isEarly = !isSending(to: node) && replica.raft.appliedIndex < replica.raft.commitIndex
+        guard isEarly, !tooEarly.contains(node) else { return }
+        tooEarly.append(node)
+        replica.requestTick()
     }
 
     /// The control group waits neither for a slot nor for the rate limit, because a node is not ready without it.
@@ -152,6 +159,9 @@ final class SnapshotSender {
     }
 
     func tick() {
+        while let node = tooEarly.popLast() {
+            if replica.raft.role == .leader, replica.raft.isDamaged(node) { begin(to: node) }
+        }
         guard !transfers.isEmpty else { return }
         for node in transfers.keys.sorted() {
             if let transfer = transfers[node], let offset = transfer.held {
