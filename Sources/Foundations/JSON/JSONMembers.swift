@@ -5,16 +5,15 @@ import Primitives
 package struct JSONMembers {
     /// A string that is found faster.
     private struct Name: Hashable {
-        private let digest: Int
+        /// Nil unless the name is ASCII. Other strings can be equal in different encodings.
+        private let digest: Int?
         let text: String
         /// One bit for an ASCII name, by its length and first letter. All bits for others.
         let mark: UInt64
 
         init(_ text: consuming String) {
-            // Other strings can be equal in different encodings.
-            let quick = text.withUTF8 { $0.allSatisfy { $0 < 0x80 } ? QuickHash.key(.init($0), seed: 0) : nil }
-            digest = quick ?? text.hashValue
-            mark = quick == nil ? .max : Name.mark(of: text)
+            digest = text.withUTF8 { $0.allSatisfy { $0 < 0x80 } ? QuickHash.key(.init($0), seed: 0) : nil }
+            mark = digest == nil ? .max : Name.mark(of: text)
             self.text = text
         }
 
@@ -22,7 +21,10 @@ package struct JSONMembers {
             1 &<< UInt64(truncatingIfNeeded: text.utf8.count &* 11 &+ Int(text.utf8.first ?? 0))
         }
 
-        func _rawHashValue(seed: Int) -> Int { QuickHash.key(UInt64(truncatingIfNeeded: digest), seed: seed) }
+        func _rawHashValue(seed: Int) -> Int {
+            guard let digest else { return text._rawHashValue(seed: seed) }
+            return QuickHash.key(UInt64(truncatingIfNeeded: digest), seed: seed)
+        }
     }
 
     private let bytes: [UInt8]

@@ -11,6 +11,7 @@ package enum QuickHash {
         fold(fold(word ^ seed, 0x9e37_79b9_7f4a_7c15), 0xbf58_476d_1ce4_e5b9)
     }
 
+    /// - Parameter seed: random and secret. Bytes that equal it would cancel the bytes before them.
     package static func hash(_ bytes: UnsafeRawBufferPointer, seed: UInt64) -> UInt64 {
         let key = fold(seed ^ 0x94d0_49bb_1331_11eb, 0x9e37_79b9_7f4a_7c15)
         var state = seed
