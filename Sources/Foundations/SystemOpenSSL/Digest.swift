@@ -42,7 +42,7 @@ package enum Digest {
         return CRYPTO_memcmp(a, b, a.count) == 0
     }
 
-    static func digest(
+    private static func digest(
         _ message: [UInt8],
         _ algorithm: OpaquePointer?,
         count: Int
@@ -63,8 +63,6 @@ package enum Hash: Int, Sendable {
     case sha512 = 512
 
     package var byteCount: Int { rawValue / 8 }
-
-    var blockSize: Int { self == .sha256 ? 64 : 128 }
 
     var function: OpaquePointer? {
         switch self {
