@@ -1,7 +1,7 @@
 import COpenSSL
 
-/// A digest or a signature check that has begun, and that many messages continue. Beginning one looks up its
-/// algorithms, which takes longer than hashing a short message. Any thread may use it, because it is only ever copied.
+/// A signature check that has begun, and that many messages continue. Beginning one looks up its algorithms, which
+/// takes longer than hashing a short message. Any thread may use it, because it is only ever copied.
 struct DigestState: ~Copyable, @unchecked Sendable {
     let context: OpaquePointer
 
