@@ -24,6 +24,8 @@ from harness.processes import listens
 
 EXAMPLES = ROOT / "examples"
 TUTORIAL, DEVELOPMENT = ROOT / "docs/web/tutorial.md", ROOT / "docs/getting-started/development.md"
+# Seconds for a command that first makes a virtual environment, which compiles all of pip.
+INSTALLING = 240
 
 
 class Laptop(Starter):
@@ -91,7 +93,7 @@ REFUSED = "Not in the room: you are not a member of this room"
 
 def chat(laptop):
     terminal = laptop.terminal(laptop.copy("chat"))
-    laptop.await_url("http://localhost:5000", terminal)
+    laptop.await_url("http://localhost:5000", terminal, INSTALLING)
 
     def join(user):
         token = json.loads(laptop.await_url(f"http://localhost:5000/token?user={user}", terminal))["token"]
@@ -155,7 +157,7 @@ def tutorial(laptop):
             (laptop.project / file).write_text("".join(blocks(TUTORIAL, language)[:parts]))
         for command, url in zip(commands, ["http://localhost:9000/health/ready", "http://localhost:5000"]):
             terminal = laptop.terminal(command)
-            laptop.await_url(url, terminal)
+            laptop.await_url(url, terminal, INSTALLING)
             yield terminal
 
     terminals = list(start(1, node, backend))

@@ -99,7 +99,7 @@ class Starter(ExitStack):
         path = self.folder / "log"
         return path.read_text(errors="replace") if path.exists() else ""
 
-    def await_url(self, url: str, process: subprocess.Popen) -> bytes:
+    def await_url(self, url: str, process: subprocess.Popen, seconds: float = 60) -> bytes:
         """Returns the first successful answer, which may be empty. Fails at once if the process exits."""
 
         def describe() -> str:
@@ -109,7 +109,7 @@ class Starter(ExitStack):
             assert process.poll() is None, f"the process has exited before {describe()}"
             return [urllib.request.urlopen(self.localize(url), timeout=5).read()]
 
-        return until(answers, describe, pause=0.02, ignoring=[OSError])[0]
+        return until(answers, describe, seconds, pause=0.02, ignoring=[OSError])[0]
 
     def call_api(self, method: str, **parameters: Any) -> Any:
         """The first node's reply to a call of the HTTP API."""

@@ -16,7 +16,7 @@ extension RealProcesses {
                 "/usr/bin/unshare",
                 ["--net"] + script,
                 environment: Executable.environment(sdk),
-                within: 300
+                within: 600
             )
             #expect(result.exit == .code(0), "\(result.lines.suffix(60).joined(separator: "\n"))")
         }
