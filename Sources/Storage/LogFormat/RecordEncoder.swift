@@ -5,6 +5,10 @@ import Primitives
 ///
 /// Call `begin`, then `add` until the batch is full, then `finish`. The result is in `record`.
 package struct RecordEncoder {
+    /// A disk writes a shorter body in less time than compressing it takes, and a commit waits for both. A disk that
+    /// cannot keep up makes the batches grow beyond this. Segments are compressed in any case.
+    package static let shortestPacked = 64 << 10
+
     private var writer: ByteWriter
     private var packed: [UInt8] = []
     /// The directory, in the byte order of the disk.
@@ -56,19 +60,21 @@ package struct RecordEncoder {
     }
 
     /// Completes the record and returns its header.
+    ///
+    /// - Parameter packsFrom: the length from which the body is compressed.
     @discardableResult
     package mutating func finish(
         type: RecordType,
         salt: UInt64,
         lsn: UInt64,
         durable: UInt64,
-        packing: Bool = true
+        packsFrom: Int = RecordEncoder.shortestPacked
     ) -> RecordHeader {
         let plainLength = bodyLength
         // Recovery would treat a record that breaks these rules as damage.
         assert(durable < lsn, "a record cannot vouch for its own durability")
         assert(plainLength <= LogLimits.recordBody, "large batches are split into several records")
-        if packing, plainLength >= LZ4.minimumLength {
+        if plainLength >= packsFrom {
             packed.append(contentsOf: repeatElement(0, count: RecordHeader.size))
             let length = writer.bytes.withUnsafeBytes {
                 LZ4.append($0.part(RecordHeader.size, plainLength), to: &packed)

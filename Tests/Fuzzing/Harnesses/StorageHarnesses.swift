@@ -10,7 +10,7 @@ extension Harness {
     /// The input is the only write-ahead file of a data directory.
     static let wal = Harness("wal") {
         // Only large records are compressed.
-        try [10, LZ4.minimumLength].map { size in
+        try [10, RecordEncoder.shortestPacked / 2].map { size in
             let disk = SimulatedDisk()
             let store = try openLog(on: disk).store
             // The second term overwrites a part of the first.

@@ -27,7 +27,7 @@ struct CodecTests {
     static func record(_ items: [StoredItem], packing: Bool = true) -> [UInt8] {
         var encoder = RecordEncoder()
         for item in items { encoder.add(item) }
-        encoder.finish(type: .batch, salt: 77, lsn: 5, durable: 4, packing: packing)
+        encoder.finish(type: .batch, salt: 77, lsn: 5, durable: 4, packsFrom: packing ? 0 : .max)
         return encoder.record
     }
 
@@ -84,6 +84,14 @@ struct CodecTests {
             // Claims less than it holds.
             #expect(throws: DecodeError.self) { try LZ4.unpack(raw, plainLength: 1 << 10, limit: 1 << 16) }
         }
+    }
+
+    @Test("only a long record is compressed", arguments: [(60_000, false), (70_000, true)])
+    func compressionThreshold(size: Int, isPacked: Bool) {
+        var encoder = RecordEncoder()
+        let entries = [Entry(term: 1, index: 1, data: Array(repeating: 7, count: size))]
+        encoder.add(ItemHead(group: group(1), incarnation: 0), entries: entries.span)
+        #expect(encoder.finish(type: .batch, salt: 77, lsn: 5, durable: 4).isPacked == isPacked)
     }
 
     @Test("a record round-trips, compressed or not", arguments: [true, false])
