@@ -21,6 +21,12 @@ extension ClientSession {
             for membership in memberships { stopFollowing(membership) }
         }
         guard isReported || memberships.contains(where: { $0.stay.contains(.keyed) }) else { return }
+        endAllStays(code: code, reason: reason)
+    }
+
+    /// Not inlined, or every departure would copy its memberships for the closure.
+    @inline(never)
+    private final func endAllStays(code: UInt16, reason: String) {
         edge.broker.perform(.departures) { [self, memberships] _ in
             for membership in memberships { endStay(membership, "disconnected") }
             if isReported {

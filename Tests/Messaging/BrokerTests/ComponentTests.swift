@@ -377,3 +377,11 @@ import Testing
         #expect(begun == [true, true, false])
     }
 }
+
+extension CommandStream {
+    mutating func next(for partition: PartitionID, window: InFlight.Amount = .init(commands: .max, bytes: .max))
+        -> PublishStream?
+    {
+        hasNext(in: window) ? takeNext(for: partition, window: window, reusing: []) : nil
+    }
+}

@@ -22,19 +22,22 @@ final class OutgoingRooms {
     private var laterRows: [RoomName: Int] = [:]
 
     /// Returns the number of the room's subscribers.
-    func add(_ publication: Publication, in room: RoomName, epoch: UInt64, _ audience: Audience) -> Int {
+    @inline(__always)
+    func add(_ publication: @autoclosure () -> Publication, in room: RoomName, epoch: UInt64, _ audience: Audience)
+        -> Int
+    {
         guard let row = row(of: room, epoch: epoch) else {
             let (nodes, receivers) = audience.listeners(to: room)
             if rows.count >= OutgoingRooms.searchedRows { laterRows[room] = rows.count }
-            let publications: [Publication] = nodes.isEmpty ? [] : [publication]
+            let publications: [Publication] = nodes.isEmpty ? [] : [publication()]
             rows.append(Row(name: room, epoch: epoch, nodes: nodes, receivers: receivers, publications: publications))
             return receivers
         }
         assert(
-            rows[row].publications.last.map { $0.offset + 1 == publication.offset } ?? true,
+            rows[row].publications.last.map { $0.offset + 1 == publication().offset } ?? true,
             "the messages of a row are consecutive"
         )
-        if !rows[row].nodes.isEmpty { rows[row].publications.append(publication) }
+        if !rows[row].nodes.isEmpty { rows[row].publications.append(publication()) }
         return rows[row].receivers
     }
 

@@ -100,11 +100,12 @@ struct RoomDeletions {
     /// about to be deleted.
     mutating func mayRegister(_ room: RoomName, _ state: PartitionState, _ audience: Audience) -> Bool {
         if ending.contains(room) { return false }
-        guard state.format >= PartitionFormat.deletion, state.isVacant(room),
+        let exists = state.contains(room)
+        guard state.format >= PartitionFormat.deletion, !exists || isInFlight && state.isVacant(room),
             state.stores(room)
         else { return true }
         if isInFlight { return false }
-        if !state.contains(room) { noteTold(room, inEra: state.era, audience) }
+        noteTold(room, inEra: state.era, audience)
         return true
     }
 

@@ -577,7 +577,7 @@ final class RoomOwner: Owner {
         }
         var reply = FetchReply(partition: partition, token: request.token, room: room, status: .ok, head: head)
         reply.mayBeOvertaken = !request.register
-        reply.stream = withState { $0.stream(of: room, at: time) }
+        if let stream = withState({ $0.stream(of: room, at: time) }) { reply.stream = stream }
         reply.erasures = withState { $0.erasures.count }
         if !request.consumer.isEmpty { cursors.addCursor(of: request.consumer, to: &reply) }
         reply.keepsFirstCursor =

@@ -83,21 +83,14 @@ struct CommandStream: ~Copyable {
         relay == refusal.relay && attempt == refusal.attempt
     }
 
-    /// Returns the next unsent commands of this attempt as one message of bounded size.
-    ///
     /// - Parameter window: how much may be sent and undecided. The last command may exceed its bytes.
-    mutating func next(
-        for partition: PartitionID,
-        window: InFlight.Amount = InFlight.Amount(commands: .max, bytes: .max)
-    ) -> PublishStream? {
-        hasNext(in: window) ? takeNext(for: partition, window: window, reusing: []) : nil
-    }
-
     func hasNext(in window: InFlight.Amount) -> Bool {
         sent < min(commands.count, window.commands) && sentBytes < window.bytes
     }
 
-    /// Like `next`, if `hasNext`. `batch` is an empty array for the commands.
+    /// Returns the next unsent commands of this attempt as one message of bounded size, if `hasNext`.
+    ///
+    /// - Parameter batch: an empty array for the commands.
     mutating func takeNext(
         for partition: PartitionID,
         window: InFlight.Amount,

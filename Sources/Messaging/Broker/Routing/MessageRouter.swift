@@ -260,14 +260,16 @@ final class MessageRouter {
     func routeHubRequests() -> Bool {
         guard context.hub.hasRequests else { return false }
         swap(&context.hub.requests, &currentRequests)
-        currentRequests.drain { shard, request in
-            if shard == context.settings.shard {
-                context.relays.receive(request)
-            } else {
-                context.output.shards.append((shard, .request(request)))
-            }
-        }
+        // `drain` would copy each request out of its tuple.
+        currentRequests.withUnsafeMutableBufferPointer { $0.reverse() }
+        while let (shard, request) = currentRequests.popLast() { route(request, to: shard) }
         return true
+    }
+
+    @inline(__always)
+    private func route(_ request: consuming RoomRequest, to shard: Int) {
+        guard shard == context.settings.shard else { return context.post(.request(request), to: shard) }
+        context.relays.receive(request)
     }
 
     /// Like `Hub.publish`, but counts the subscribers that the message is sent to. Returns the count if the room is

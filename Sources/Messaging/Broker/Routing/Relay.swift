@@ -287,25 +287,21 @@ class Relay {
         }
     }
 
-    /// Sends the next commands within the window, and returns false if there are none. An owner on this shard takes
-    /// them within the call, so their list can be used again.
+    /// Sends the next commands within the window, and returns false if there are none. They are taken or encoded within
+    /// the call, so their list can be used again.
     private final func sendCommands(to node: NodeID, window: InFlight.Amount) -> Bool {
-        guard node == context.settings.node, let owner = context.replicas[GroupID(partition: partition)]?.owner,
-            owner.isServing
-        else {
-            guard let message = stream.next(for: partition, window: window) else { return false }
-            context.send(.publish(message), to: node)
-            return true
-        }
         guard stream.hasNext(in: window) else { return false }
-        var message = stream.takeNext(
-            for: partition,
-            window: window,
-            reusing: exchange(&context.buffers.commands, with: [])
-        )
-        owner.receive(message, from: node)
-        swap(&context.buffers.commands, &message.commands)
-        context.buffers.commands.clear()
+        let buffers = context.buffers
+        var message = stream.takeNext(for: partition, window: window, reusing: exchange(&buffers.commands, with: []))
+        if node == context.settings.node, let owner = context.replicas[GroupID(partition: partition)]?.owner,
+            owner.isServing
+        {
+            owner.receive(message, from: node)
+        } else {
+            context.send(.publish(message), to: node)
+        }
+        swap(&buffers.commands, &message.commands)
+        buffers.commands.clear()
         return true
     }
 

@@ -8,7 +8,7 @@ package enum Subscribed: Hashable, Comparable, Sendable {
     /// Matches every channel. A node reports this instead of its channels and patterns if it has too many to list.
     case everything
 
-    package init(channel name: some Sequence<UInt8>) {
+    package init(channel name: ArraySlice<UInt8>) {
         self = .channel(name.reduce(1) { SplitMix64.mix($0 ^ UInt64($1)) })
     }
 
@@ -88,7 +88,7 @@ package struct Subscribers: Sendable {
     /// Returns the number of nodes that list `channel`. If none does, returns 1 if a listed pattern or `everything`
     /// matches, and otherwise 0. Patterns never match the channels of SPUBLISH.
     package func count(of channel: [UInt8]) -> Int {
-        if let nodes = counts[Subscribed(channel: channel)] { return nodes }
+        if let nodes = counts[Subscribed(channel: channel[...])] { return nodes }
         if counts[.everything] != nil { return 1 }
         return !channel.starts(with: KeyPublication.shardPrefix) && patterns.contains { $0.matches(channel) } ? 1 : 0
     }

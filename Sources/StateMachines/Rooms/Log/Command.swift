@@ -267,11 +267,16 @@ package struct RoomEntryWriter {
         var next = rows.lowerBound
         write { writer in
             repeat {
-                writer.write(Tag.publish.rawValue)
-                writer.write(relay.rawValue)
-                writer.writeVarint(first + UInt64(next))
-                writer.writeVarint(acknowledgedBelow)
-                commands[next].withUnsafeBytes { writer.writeBytes($0) }
+                commands[next].withUnsafeBytes { command in
+                    writer.writeFields(atMost: 5) {
+                        $0.write(Tag.publish.rawValue)
+                        $0.write(relay.rawValue)
+                        $0.writeVarint(first + UInt64(next))
+                        $0.writeVarint(acknowledgedBelow)
+                        $0.writeVarint(UInt64(command.count))
+                    }
+                    writer.writeRaw(command)
+                }
                 next += 1
             } while next < rows.upperBound && writer.count < limit
                 && commands[next].count <= RoomEntryWriter.largeCommandBytes

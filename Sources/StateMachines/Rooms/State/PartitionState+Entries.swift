@@ -86,7 +86,7 @@ extension PartitionState {
         guard version == RoomEntryWriter.version else {
             throw .unknown(field: "command batch version", value: UInt64(version))
         }
-        let time = try reader.readVarint()
+        let time = try reader.readVarintInline()
         if time < now { indexing.clocks[index] = now } else { now = time }
         if format > PartitionFormat.first { milestones.noteEntry(bytes: data.count, at: index, clock: now) }
         var place = Place(index: index)
@@ -100,10 +100,10 @@ extension PartitionState {
             }
             let origin = Origin(
                 relay: RelayID(rawValue: try reader.read()),
-                sequence: try reader.readVarint(),
-                acknowledgedBelow: try reader.readVarint()
+                sequence: try reader.readVarintInline(),
+                acknowledgedBelow: try reader.readVarintInline()
             )
-            let count = try reader.readCount(limit: reader.remaining, "publish command")
+            let count = Int(clamping: try reader.readVarintInline())
             let bytes = try reader.readRaw(count: count)
             let end = reader.position
             guard let plain = try PlainPublish(bytes), let slot = slot(accepting: plain, from: origin) else {

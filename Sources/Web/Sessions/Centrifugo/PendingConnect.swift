@@ -40,6 +40,10 @@ final class PendingConnect {
         self.deadline = deadline
         self.data = data
         canRefresh = !request.token.isEmpty
+        guard !request.subscriptions.isEmpty else {
+            rooms = names.map { Room(name: $0, known: nil) }
+            return
+        }
         let known = Dictionary(request.subscriptions.lazy.map { (RoomName($0.channel), $0) }) { first, _ in first }
         rooms = names.map { Room(name: $0, known: known[$0]) }
     }
