@@ -138,25 +138,26 @@ package struct OutgoingPublication: Sendable {
     }
 
     @inline(never) mutating func addTags(attempt: UInt64) {
-        let own: KeyValuePairs<String, [UInt8]?> = [
-            "vencejo.key": key,
-            "vencejo.removed": isRemoval ? Array("true".utf8) : nil,
-            "vencejo.attempt": attempt > 0 ? Array(String(attempt).utf8) : nil,
-        ]
-        var members = tags.isEmpty ? [] : MessageWriter.members(of: tags)
-        for (name, value) in own.map({ (key: Array($0.key.utf8), value: $0.value) }) + (change?.tags ?? []) {
-            // A publisher must not be able to fake a change to somebody else's row, or a backend's approval.
-            members.removeAll { $0.key == name }
-            if let value { members.append((name, value)) }
+        func forEachOwn(_ visit: (StaticString, ArraySlice<UInt8>?) -> Void) {
+            visit("vencejo.key", parts.key.map { bytes[$0] })
+            visit("vencejo.removed", isRemoval ? ArraySlice("true".utf8) : nil)
+            visit("vencejo.attempt", attempt > 0 ? ArraySlice(String(attempt).utf8) : nil)
+            change?.forEachTag(visit)
         }
-        var out: [UInt8] = []
+        var out = ByteWriter()
         var object = JSONObjectWriter(&out)
-        for (name, value) in members {
-            object.name(text: name[...], &out)
-            JSONWriter.append(text: value[...], to: &out)
+        if !tags.isEmpty {
+            var members = MessageWriter.members(of: tags)
+            // A publisher must not be able to fake a change to somebody else's row, or a backend's approval.
+            forEachOwn { name, _ in name.withUTF8Buffer { name in members.removeAll { $0.key.elementsEqual(name) } } }
+            for (name, value) in members {
+                object.name(text: name[...], &out)
+                JSONWriter.append(text: value[...], to: &out)
+            }
         }
+        forEachOwn { name, value in if let value { object.text(name, value, &out) } }
         object.end(&out)
-        (bytes, parts) = OutgoingPublication.join(data: data, tags: out[...], key: key, info: info)
+        (bytes, parts) = OutgoingPublication.join(data: data, tags: out.take()[...], key: key, info: info)
         isTagged = true
     }
 

@@ -32,18 +32,16 @@ package struct OutgoingChange: Equatable, Sendable {
     var isFolded: Bool { kind == "folded" }
 
     /// The same for SDKs, which hide unknown fields. Those without a value do not apply.
-    var tags: [(key: [UInt8], value: [UInt8]?)] {
-        let all: KeyValuePairs<String, String?> = [
-            "vencejo.change": kind,
-            "vencejo.message": String(message),
-            "vencejo.version": String(version),
-            "vencejo.new_tags": replacesTags ? "true" : nil,
-            "vencejo.changed_at": last.map { String($0.time) },
-            "vencejo.changed_by": last?.editor,
-            // It depends on the format: see `OutgoingPublication.write`.
-            "vencejo.b64data": nil,
-        ]
-        return all.map { (Array($0.key.utf8), $0.value.map { Array($0.utf8) }) }
+    func forEachTag(_ visit: (StaticString, ArraySlice<UInt8>?) -> Void) {
+        func tag(_ name: StaticString, _ value: String?) { visit(name, value.map { ArraySlice($0.utf8) }) }
+        tag("vencejo.change", kind)
+        tag("vencejo.message", String(message))
+        tag("vencejo.version", String(version))
+        tag("vencejo.new_tags", replacesTags ? "true" : nil)
+        tag("vencejo.changed_at", last.map { String($0.time) })
+        tag("vencejo.changed_by", last?.editor)
+        // It depends on the format: see `OutgoingPublication.write`.
+        tag("vencejo.b64data", nil)
     }
 
     /// Whether a message has one of the tags that describe a change beyond its kind, message and version.
