@@ -98,38 +98,12 @@ package struct HTTPRequestHead: Sendable {
     /// Like `queryValue`, for a parameter that may be repeated.
     package func queryValues(_ name: String) throws(HTTPError) -> [[UInt8]] {
         var values: [[UInt8]] = []
-        for pair in rawQuery?.split(separator: UInt8(ascii: "&")) ?? [] {
-            let equals = pair.firstIndex(of: UInt8(ascii: "=")) ?? pair.endIndex
-            guard try PercentDecoding.decode(pair[..<equals], plusIsSpace: true).elementsEqual(name.utf8) else {
-                continue
-            }
-            let value = try PercentDecoding.decode(pair[equals...].dropFirst(), plusIsSpace: true)
+        for parameter in QueryParameters(rawQuery ?? []) {
+            guard Octet.equals(try PercentDecoding.decode(parameter.name, plusIsSpace: true), name) else { continue }
+            let value = try PercentDecoding.decode(parameter.value, plusIsSpace: true)
             guard !value.contains(0), value.withUnsafeBytes(UTF8Text.isValid) else { throw .forbiddenText }
-            values.append(value)
+            values.append(Array(value))
         }
         return values
-    }
-}
-
-/// Percent-decoding of RFC 3986, 2.1.
-package enum PercentDecoding {
-    package static func decode(_ bytes: ArraySlice<UInt8>, plusIsSpace: Bool) throws(HTTPError) -> [UInt8] {
-        var out: [UInt8] = []
-        out.reserveCapacity(bytes.count)
-        var index = bytes.startIndex
-        while index < bytes.endIndex {
-            let byte = bytes[index]
-            index += 1
-            if byte == UInt8(ascii: "%") {
-                guard index + 2 <= bytes.endIndex, let high = Hex.value(bytes[index]),
-                    let low = Hex.value(bytes[index + 1])
-                else { throw .malformedPercentEncoding }
-                out.append(high << 4 | low)
-                index += 2
-            } else {
-                out.append(plusIsSpace && byte == UInt8(ascii: "+") ? 0x20 : byte)
-            }
-        }
-        return out
     }
 }

@@ -62,10 +62,15 @@ package struct JSONMembers {
 
     private subscript(name: String) -> JSONValue? {
         if marks & Name.mark(of: name) != 0, let value = values[Name(name)] { return value }
-        guard ignoresCase else { return nil }
-        func letters(_ name: String) -> String { name.lowercased().filter { $0 != "_" } }
-        let wanted = letters(name)
-        return values.filter { letters($0.key.text) == wanted }.values.min { $0.range.lowerBound < $1.range.lowerBound }
+        return ignoresCase ? firstValue(resembling: name) : nil
+    }
+
+    private func firstValue(resembling name: String) -> JSONValue? {
+        func letters(_ name: String) -> some Sequence<UInt8> {
+            name.utf8.lazy.filter { $0 != UInt8(ascii: "_") }.map { 0x41...0x5A ~= $0 ? $0 | 0x20 : $0 }
+        }
+        let alike = values.lazy.filter { letters($0.key.text).elementsEqual(letters(name)) }
+        return alike.min { $0.value.range.lowerBound < $1.value.range.lowerBound }?.value
     }
 
     package var names: [String] { values.keys.map(\.text) }

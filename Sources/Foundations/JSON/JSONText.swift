@@ -108,30 +108,35 @@ package enum JSONText {
 
     /// Unescapes the contents of a string that a `JSONScanner` has validated. A lone surrogate becomes U+FFFD.
     static func unescaped(_ raw: UnsafeRawBufferPointer) -> [UInt8] {
-        var out: [UInt8] = []
-        out.reserveCapacity(raw.count)
-        var index = 0
+        // No escape is shorter than what it stands for.
+        var out = [UInt8](repeating: 0, count: raw.count)
+        var (index, count) = (0, 0)
+        @inline(__always) func put(_ byte: UInt8) {
+            out[count] = byte
+            count += 1
+        }
         while index < raw.count {
             guard raw[index] == UInt8(ascii: "\\") else {
-                out.append(raw[index])
+                put(raw[index])
                 index += 1
                 continue
             }
             if let escape = unicodeEscape(in: raw, at: index) {
-                out += (escape.scalar ?? "\u{FFFD}").utf8
+                for byte in (escape.scalar ?? "\u{FFFD}").utf8 { put(byte) }
                 index = escape.end
                 continue
             }
             index += 2
             switch raw[index - 1] {
-            case UInt8(ascii: "b"): out.append(0x08)
-            case UInt8(ascii: "f"): out.append(0x0C)
-            case UInt8(ascii: "n"): out.append(0x0A)
-            case UInt8(ascii: "r"): out.append(0x0D)
-            case UInt8(ascii: "t"): out.append(0x09)
-            default: out.append(raw[index - 1])
+            case UInt8(ascii: "b"): put(0x08)
+            case UInt8(ascii: "f"): put(0x0C)
+            case UInt8(ascii: "n"): put(0x0A)
+            case UInt8(ascii: "r"): put(0x0D)
+            case UInt8(ascii: "t"): put(0x09)
+            default: put(raw[index - 1])
             }
         }
+        out.removeLast(raw.count - count)
         return out
     }
 }

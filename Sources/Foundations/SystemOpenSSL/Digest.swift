@@ -2,19 +2,28 @@ import COpenSSL
 
 /// One-shot digests using the system's OpenSSL. They only fail if memory runs out or a policy forbids the algorithm.
 package enum Digest {
+    /// An algorithm, or nil if it is forbidden. Looking it up takes longer than the digest of a short message.
+    private struct Algorithm: @unchecked Sendable {
+        let handle: OpaquePointer?
+
+        static let sha1 = Algorithm(handle: EVP_MD_fetch(nil, "SHA1", nil))
+        static let md5 = Algorithm(handle: EVP_MD_fetch(nil, "MD5", nil))
+        static let sha256 = Algorithm(handle: EVP_MD_fetch(nil, "SHA256", nil))
+    }
+
     /// 20 bytes. Only for RFC 6455's `Sec-WebSocket-Accept`, where it is not used for security.
     package static func sha1(_ message: [UInt8]) throws(OpenSSLError) -> [UInt8] {
-        try digest(message, EVP_sha1(), count: 20)
+        try digest(message, .sha1, count: 20)
     }
 
     /// 16 bytes. Only for the `body_md5` of Pusher's HTTP API.
     package static func md5(_ message: [UInt8]) throws(OpenSSLError) -> [UInt8] {
-        try digest(message, EVP_md5(), count: 16)
+        try digest(message, .md5, count: 16)
     }
 
     /// 32 bytes (FIPS 180-4).
     package static func sha256(_ message: [UInt8]) throws(OpenSSLError) -> [UInt8] {
-        try digest(message, EVP_sha256(), count: 32)
+        try digest(message, .sha256, count: 32)
     }
 
     /// SHA-256 in lowercase hexadecimal digits. Stops the process if OpenSSL has no such function.
@@ -44,12 +53,14 @@ package enum Digest {
 
     private static func digest(
         _ message: [UInt8],
-        _ algorithm: OpaquePointer?,
+        _ algorithm: Algorithm,
         count: Int
     ) throws(OpenSSLError) -> [UInt8] {
         var code = [UInt8](repeating: 0, count: count)
         var written: UInt32 = 0
-        guard EVP_Digest(message, message.count, &code, &written, algorithm, nil) == 1, written == count else {
+        guard let handle = algorithm.handle, EVP_Digest(message, message.count, &code, &written, handle, nil) == 1,
+            written == count
+        else {
             throw OpenSSLError("EVP_Digest")
         }
         return code

@@ -61,7 +61,7 @@ package final class BackendAuthorizer: ClientAuthorizer {
         request.add("name", command.name)
         request.add("version", command.version)
         request.add("channels", command.subscriptions.map(\.channel))
-        return request.body
+        return request.body()
     }
 
     private static func read(

@@ -7,42 +7,52 @@ import Tokens
 
 /// The body of a request to a backend's hook, with the members that Centrifugo's proxies send.
 struct BackendRequest {
-    private var members = Array(#"{"client":"#.utf8)
+    private var bytes: [UInt8] = []
+    private var object: JSONObjectWriter
 
     /// - Parameters:
     ///   - data: what the client has sent for the application.
     ///   - isBinary: it is sent in base64 even if it is JSON.
     init(client: [UInt8], transport: String, _ format: ClientFormat, data: ArraySlice<UInt8>, isBinary: Bool) {
         let isBinary = isBinary || !data.isEmpty && !data.withUnsafeBytes(PayloadForm.isJSON)
-        JSONWriter.append(text: client[...], to: &members)
-        members += #","transport":"\#(transport)","protocol":"\#(format == .json ? "json" : "protobuf")""#.utf8
-        members += #","encoding":"\#(isBinary ? "binary" : "json")""#.utf8
+        bytes.reserveCapacity(256 + data.count)
+        object = JSONObjectWriter(&bytes)
+        object.text("client", client[...], &bytes)
+        object.text("transport", transport, &bytes)
+        object.text("protocol", format == .json ? "json" : "protobuf", &bytes)
+        object.text("encoding", isBinary ? "binary" : "json", &bytes)
         if isBinary { add("b64data", Base64.standard.encode(Array(data))[...]) } else { add("data", json: data) }
     }
 
-    var body: [UInt8] { members + [UInt8(ascii: "}")] }
+    consuming func body() -> [UInt8] {
+        object.end(&bytes)
+        return bytes
+    }
 
     mutating func add(_ name: String, _ text: ArraySlice<UInt8>, evenIfEmpty: Bool = false) {
         guard evenIfEmpty || !text.isEmpty else { return }
-        members += #","\#(name)":"#.utf8
-        JSONWriter.append(text: text, to: &members)
+        add(name: name)
+        JSONWriter.append(text: text, to: &bytes)
     }
 
     mutating func add(_ name: String, json: ArraySlice<UInt8>) {
         guard !json.isEmpty else { return }
-        members += #","\#(name)":"#.utf8
-        JSONWriter.append(value: json, to: &members)
+        add(name: name)
+        JSONWriter.append(value: json, to: &bytes)
     }
 
     /// Omits an empty list.
     mutating func add(_ name: String, _ texts: [ArraySlice<UInt8>]) {
         guard !texts.isEmpty else { return }
+        add(name: name)
         for (index, text) in texts.enumerated() {
-            members += (index == 0 ? #","\#(name)":["# : ",").utf8
-            JSONWriter.append(text: text, to: &members)
+            bytes.append(UInt8(ascii: index == 0 ? "[" : ","))
+            JSONWriter.append(text: text, to: &bytes)
         }
-        members.append(UInt8(ascii: "]"))
+        bytes.append(UInt8(ascii: "]"))
     }
+
+    private mutating func add(name: String) { object.name(text: ArraySlice(name.utf8), &bytes) }
 }
 
 extension BackendAnswer {

@@ -85,6 +85,6 @@ package final class HTTPHook: BackendHook {
         }
         for (name, value) in request.trace.members { members.add(name, ArraySlice(value.utf8)) }
         members.add("meta", json: caller.identity.meta[...])
-        return members.body
+        return members.body()
     }
 }

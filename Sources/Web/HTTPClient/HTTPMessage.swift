@@ -40,9 +40,14 @@ struct HTTPMessage {
     ///
     /// - Parameter closing: the connection will not be reused.
     func headerLines(closing: Bool) -> String {
-        var lines = fields.map { $0.value.allSatisfy(\.isWhitespace) ? "\($0.name);" : "\($0.name): \($0.value)" }
-        lines += ["Content-Type:", "Expect:", "Proxy-Connection:"]
-        if closing { lines.append("Connection: close") }
-        return lines.joined(separator: "\n")
+        var lines: String = ""
+        lines.reserveCapacity(256)
+        for field in fields {
+            lines += field.name
+            lines += field.value.allSatisfy(\.isWhitespace) ? ";\n" : ": \(field.value)\n"
+        }
+        lines += "Content-Type:\nExpect:\nProxy-Connection:"
+        if closing { lines += "\nConnection: close" }
+        return lines
     }
 }

@@ -78,7 +78,7 @@ final class PusherAPI {
 
     private func dispatch(_ path: [ArraySlice<UInt8>], _ body: [UInt8]) throws(PusherError) {
         let pattern = path.enumerated().map { $0 == 1 ? "*" : String(decoding: $1, as: UTF8.self) }
-        let name = path.count > 1 ? try PusherSignedRequest.decoded(path[1], plusIsSpace: false) : []
+        let name = path.count > 1 ? Array(try PusherSignedRequest.decoded(path[1], plusIsSpace: false)) : []
         let attributes = try PusherChannelInfo.attributes([query["info"] ?? []])
         switch (request.head.method, pattern.joined(separator: "/")) {
         case (.post, "events"): try trigger(PusherTrigger.decode(event: body), respond: PusherResponse.channels)

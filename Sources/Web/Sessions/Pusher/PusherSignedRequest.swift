@@ -5,7 +5,7 @@ import Primitives
 /// The query of a request to Pusher's HTTP API, once its signature is verified. The signature covers the method, the
 /// path and the query, which includes a digest of the body.
 struct PusherSignedRequest {
-    private typealias Parameter = (name: [UInt8], value: [UInt8])
+    private typealias Parameter = (name: ArraySlice<UInt8>, value: ArraySlice<UInt8>)
 
     private static let skewSeconds: UInt64 = 600
 
@@ -25,20 +25,20 @@ struct PusherSignedRequest {
         else {
             throw PusherError("auth_timestamp must be within \(PusherSignedRequest.skewSeconds) seconds of \(seconds)")
         }
+        let (method, signature) = (head.method == .post ? "POST" : "GET", self["auth_signature"] ?? [])
+        func isSigned(_ path: ArraySlice<UInt8>) -> Bool {
+            app.signer.isSignature(signature, of: message(method, path))
+        }
         // Libraries disagree on whether the path is signed before or after percent-encoding, and with its prefix.
-        var paths: [[UInt8]] = []
-        for path in [head.rawPath.dropFirst(prefix.utf8.count), head.rawPath] {
-            paths.append(Array(path))
-            paths.append(try PusherSignedRequest.decoded(path, plusIsSpace: false))
+        let paths = [head.rawPath.dropFirst(prefix.utf8.count), head.rawPath]
+        for path in paths {
+            let decoded = try PusherSignedRequest.decoded(path, plusIsSpace: false)
+            if isSigned(path) || isSigned(decoded) { return }
         }
-        let messages = paths.map { message(head.method == .post ? "POST" : "GET", $0) }
-        let signature = self["auth_signature"] ?? []
-        guard messages.contains(where: { app.signer.isSignature(signature, of: $0) }) else {
-            throw PusherError.invalidSignature(of: messages[0])
-        }
+        throw PusherError.invalidSignature(of: message(method, paths[0]))
     }
 
-    subscript(name: String) -> [UInt8]? { parameters.first { $0.name.elementsEqual(name.utf8) }?.value }
+    subscript(name: String) -> [UInt8]? { parameters.first { Octet.equals($0.name, name) }.map { Array($0.value) } }
 
     func verify(body: [UInt8]) throws(PusherError) {
         if body.isEmpty, self["body_md5"] == nil { return }
@@ -46,24 +46,31 @@ struct PusherSignedRequest {
         guard self["body_md5"] == digest else { throw PusherError("body_md5 must be the MD5 hex digest of the body") }
     }
 
-    private func message(_ method: String, _ path: [UInt8]) -> [UInt8] {
-        let signed = parameters.filter { !$0.name.elementsEqual("auth_signature".utf8) }
-        let pairs: [[UInt8]] = signed.map { $0.name + [UInt8(ascii: "=")] + $0.value }
-        let lines = [Array(method.utf8), path, Array(pairs.joined(separator: "&".utf8))]
-        return Array(lines.joined(separator: "\n".utf8))
+    private func message(_ method: String, _ path: ArraySlice<UInt8>) -> [UInt8] {
+        var out = ByteWriter()
+        out.writeRaw(ArraySlice(method.utf8))
+        out.write(UInt8(ascii: "\n"))
+        out.writeRaw(path)
+        var separator = UInt8(ascii: "\n")
+        for parameter in parameters where !Octet.equals(parameter.name, "auth_signature") {
+            out.write(exchange(&separator, with: UInt8(ascii: "&")))
+            out.writeRaw(parameter.name)
+            out.write(UInt8(ascii: "="))
+            out.writeRaw(parameter.value)
+        }
+        return out.take()
     }
 
     /// Sorted by name.
     private static func parameters(in query: ArraySlice<UInt8>) throws(PusherError) -> [Parameter] {
         var parameters: [Parameter] = []
-        for pair in query.split(separator: UInt8(ascii: "&")) {
-            let name = pair.prefix { $0 != UInt8(ascii: "=") }
-            parameters.append((try decoded(name), try decoded(pair.dropFirst(name.count + 1))))
-        }
-        return parameters.sorted { $0.name.lexicographicallyPrecedes($1.name) }
+        parameters.reserveCapacity(8)
+        for (name, value) in QueryParameters(query) { parameters.append((try decoded(name), try decoded(value))) }
+        parameters.sort { $0.name.lexicographicallyPrecedes($1.name) }
+        return parameters
     }
 
-    static func decoded(_ text: ArraySlice<UInt8>, plusIsSpace: Bool = true) throws(PusherError) -> [UInt8] {
+    static func decoded(_ text: ArraySlice<UInt8>, plusIsSpace: Bool = true) throws(PusherError) -> ArraySlice<UInt8> {
         guard let bytes = try? PercentDecoding.decode(text, plusIsSpace: plusIsSpace) else {
             throw PusherError("the URL has malformed percent-encoding")
         }
