@@ -31,9 +31,7 @@ struct StreamWrite {
         _ changes: inout [PartitionState.Effect],
         _ repeats: inout [Int]?
     ) -> PublishOutcome {
-        for body in command.messages where state.mayHaveChanges {
-            if let refusal = state.refusal(ofImitation: body, in: room) { return refusal }
-        }
+        if state.mayHaveChanges, let refusal = imitationRefusal(state) { return refusal }
         let next = state.head(of: room).next
         let status = state.stream(of: room, at: state.now)
         let isUnused = status == nil && next == 1
@@ -54,7 +52,8 @@ struct StreamWrite {
         let verdict = exists ? stream.verdict(on: command, next: next) : .applied
         if let refusal = producerRefusal(state, slot, isClosed: verdict == .closed) { return refusal }
         guard verdict == .applied else { return receipt(verdict, state) }
-        guard !hasNewKey(state, slot) || state.admitsKeys(of: command.author.user, in: room) else {
+        guard !hasNewKey(among: state.rooms[slot].producers) || state.admitsKeys(of: command.author.user, in: room)
+        else {
             return .idempotencyFull
         }
         if command.action == .delete {
@@ -71,6 +70,13 @@ struct StreamWrite {
             changes.append(.streamed(room, epoch: state.rooms[slot].epoch, nil))
         }
         return receipt(.applied, state, command.producer?.sequence ?? 0)
+    }
+
+    private func imitationRefusal(_ state: borrowing PartitionState) -> PublishOutcome? {
+        for body in command.messages {
+            if let refusal = state.refusal(ofImitation: body, in: room) { return refusal }
+        }
+        return nil
     }
 
     /// Returns nil if the command has no producer, or is the next one of its producer.
@@ -90,10 +96,8 @@ struct StreamWrite {
         }
     }
 
-    private func hasNewKey(_ state: PartitionState, _ slot: Int) -> Bool {
-        command.keys.contains {
-            !$0.isEmpty && state.rooms[slot].producers.offset(ofKey: $0, of: command.author.user) == nil
-        }
+    private func hasNewKey(among producers: ProducerRegistry) -> Bool {
+        command.keys.contains { !$0.isEmpty && producers.offset(ofKey: $0, of: command.author.user) == nil }
     }
 
     /// Returns the numbers of the messages that are left out, because their idempotency keys are known.
@@ -128,6 +132,8 @@ struct StreamWrite {
         if due < state.expiries.key(of: slot) ?? .max { state.expiries.set(slot, to: due) }
     }
 
+    // Inlined, it makes its caller copy the state.
+    @inline(never)
     private func receipt(_ verdict: StreamReceipt.Verdict, _ state: PartitionState, _ number: UInt64 = 0)
         -> PublishOutcome
     {

@@ -33,7 +33,8 @@ package struct PartitionState: Sendable {
     /// running different versions agree.
     package internal(set) var format = PartitionFormat.first
     package internal(set) var copy = CopyState()
-    var limits: RoomLimits {
+    // Inlined, it makes its caller copy the state.
+    @inline(never) var limits: RoomLimits {
         var limits = namespaces?.limits ?? RoomLimits()
         if keepsAllKeys { limits.keysPerRoom = .max }
         return limits

@@ -20,7 +20,7 @@ extension PartitionState {
             var cursors = RoomCursors()
 
             static var blank: Extras { Extras() }
-            var isBlank: Bool { cursors.count == 0 && producers.isEmpty && stream == nil }
+            var isBlank: Bool { _producers.isBlank && _stream.isBlank && cursors.count == 0 }
         }
 
         var epoch: UInt64

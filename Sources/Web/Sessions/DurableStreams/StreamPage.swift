@@ -22,9 +22,16 @@ struct StreamRange {
     var isFinal: Bool { isUpToDate && isClosed }
     /// Changes with an erasure. Also changes with the flags, because a cache keeps the headers that a 304 omits.
     var entityTag: String {
-        let flag: String = isFinal ? ":c" : isUpToDate ? ":u" : ""
-        let erased: String = erasures > 0 ? ":e\(erasures)" : ""
-        return "\"\(StreamOffset.text(next)):\(start)\(flag)\(erased)\""
+        var tag: [UInt8] = []
+        tag.reserveCapacity(80)
+        tag.write(UInt8(ascii: "\""))
+        PositionText.append(next, to: &tag)
+        tag.write(UInt8(ascii: ":"))
+        JSONWriter.append(number: start, to: &tag)
+        tag.writeLiteral(isFinal ? ":c" : isUpToDate ? ":u" : "")
+        if erasures > 0 { tag += ":e\(erasures)".utf8 }
+        tag.write(UInt8(ascii: "\""))
+        return String(decoding: tag, as: UTF8.self)
     }
 }
 
@@ -65,10 +72,12 @@ final class StreamPage {
         let isJSON = status.options.isJSON
         let charset = StreamCharset(status.options)
         var body: [UInt8] = isJSON ? [UInt8(ascii: "[")] : charset == .utf8 ? boundary.unfinished : []
+        body.reserveCapacity(min(StreamPage.bytesMax, history.publications.reduce(2) { $0 + $1.body.count }))
         var nextBoundary = boundary
         // Retention may have removed the beginning of the first character.
         let isCut = charset == .utf8 && start > 0 && boundary.lastByte == nil
         var ends: [(offset: UInt64, index: Int)] = []
+        ends.reserveCapacity(history.publications.count)
         var (last, isPerishable) = (start, status.options.lifetime != .unlimited)
         for publication in history.publications {
             guard publication.offset <= tail, body.count < StreamPage.bytesMax else { break }

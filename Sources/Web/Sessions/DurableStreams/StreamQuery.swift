@@ -27,6 +27,7 @@ enum StreamOffset: Hashable {
 
     static func text(_ position: Position) -> String {
         var text: [UInt8] = []
+        text.reserveCapacity(40)
         PositionText.append(position, to: &text)
         return String(decoding: text, as: UTF8.self)
     }

@@ -123,7 +123,9 @@ final class StreamReader: HeldRequest, ListedClient {
     func expel() { fail(StreamFailure(.forbidden, "the server has ended this read")) }
 
     private func headers(of range: StreamRange) -> HTTPHeaders {
-        var headers = StreamProtocol.headers(for: request) + [StreamProtocol.nextOffset(range.next)]
+        var headers = StreamProtocol.headers(for: request)
+        headers.reserveCapacity(12)
+        headers.append(StreamProtocol.nextOffset(range.next))
         if range.isFinal { headers.append(StreamProtocol.closed) }
         return headers
     }
@@ -155,8 +157,9 @@ final class StreamReader: HeldRequest, ListedClient {
         }
         headers.append(("Cache-Control", cacheControl(of: page)))
         if query.offset != .now {
-            headers.append(("ETag", range.entityTag))
-            if request.hasCached(range.entityTag) { return request.respond(.notModified, headers: headers) }
+            let tag = range.entityTag
+            headers.append(("ETag", tag))
+            if request.hasCached(tag) { return request.respond(.notModified, headers: headers) }
         }
         let type = page.status.options.contentType
         guard range.next == page.range.next else {

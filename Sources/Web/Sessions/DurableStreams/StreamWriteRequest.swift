@@ -57,13 +57,15 @@ struct StreamWriteRequest {
     private func contentType() throws(StreamFailure) -> String? {
         guard let value = try field("Content-Type"), !value.isEmpty else { return nil }
         let type = value.prefix { $0 != UInt8(ascii: ";") && $0 > 0x20 }
+        // JSON has no parameters.
+        if Octet.equalsIgnoringCase(type, StreamOptions.json) { return StreamOptions.json }
         guard type.split(separator: UInt8(ascii: "/")).count == 2, type.allSatisfy({ $0 < 0x7F }) else {
             throw invalid("Content-Type must be a media type, such as application/json")
         }
         let mediaType = String(decoding: type, as: UTF8.self).lowercased()
         let parameters = value.drop { $0 != UInt8(ascii: ";") }
-        // JSON has no parameters. Others become part of the readers' header, which must be printable.
-        let keepsParameters = mediaType != StreamOptions.json && parameters.allSatisfy { $0 >= 0x20 && $0 < 0x7F }
+        // They become part of the readers' header, which must be printable.
+        let keepsParameters = parameters.allSatisfy { $0 >= 0x20 && $0 < 0x7F }
         return keepsParameters ? mediaType + String(decoding: parameters, as: UTF8.self) : mediaType
     }
 

@@ -33,7 +33,7 @@ final class StreamWriter {
         command = write.command
         command.author = request.edge.policy.knownAuthor(caller.identity)
         unchecked = write.payloads[...]
-        let largest = write.payloads.lazy.map(\.count).max() ?? 0
+        let largest = write.payloads.lazy.map { $0.count }.max() ?? 0
         access = AccessRequest(
             caller.identity,
             .publish(count: write.payloads.count, largest: largest, isKeyed: false),
@@ -181,8 +181,9 @@ final class StreamWriter {
 
     private func respond(_ receipt: StreamReceipt) {
         let tail = receipt.tail.offset == 0 ? StreamOffset.start : receipt.tail
-        var headers = [StreamProtocol.nextOffset(tail)] + (receipt.isClosed ? [StreamProtocol.closed] : [])
-        let number = String(receipt.producerNumber)
+        var headers = [StreamProtocol.nextOffset(tail)]
+        if receipt.isClosed { headers.append(StreamProtocol.closed) }
+        var number: String { String(receipt.producerNumber) }
         switch receipt.verdict {
         case .applied, .unchanged:
             if let producer = command.producer {

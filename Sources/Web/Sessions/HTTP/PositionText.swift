@@ -7,7 +7,7 @@ enum PositionText {
 
     /// Allocates nothing, because the id of each event of `/sse` has the positions of all its rooms.
     static func append(_ position: Position, to out: inout [UInt8]) {
-        func append(_ number: UInt64, radix: UInt64) {
+        @inline(__always) func append(_ number: UInt64, radix: UInt64) {
             // The largest offsets have 20 digits.
             withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 20) { text in
                 var (rest, start) = (number, text.count)
