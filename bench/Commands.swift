@@ -92,10 +92,29 @@ extension LoadLoop {
         markDirty(connection)
     }
 
-    /// Sends `PUB room size` and the payload.
+    /// Sends `POST /api/publish`.
+    func httpPublish(_ connection: Connection, room: [UInt8], message number: UInt64, size: Int, filler: Payload.Filler)
+    {
+        let (head, middle): (StaticString, StaticString) = (#"{"channel":""#, #"","data":"#)
+        let around: Int = head.utf8CodeUnitCount + room.count + middle.utf8CodeUnitCount + 1
+        scratch.removeAll(keepingCapacity: true)
+        append("POST /api/publish HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: ")
+        appendNumber(UInt64(around + max(size, Payload.minimumSize)))
+        append("\r\n\r\n")
+        append(head)
+        scratch.append(contentsOf: room)
+        append(middle)
+        Payload.append(number, size: size, filler: filler, to: &scratch)
+        append("}")
+        connection.output.append(contentsOf: scratch)
+        markDirty(connection)
+    }
+
+    /// Sends `PUB room [inbox] size` and the payload.
     func natsPublish(
         _ connection: Connection,
         room: [UInt8],
+        replyTo inbox: [UInt8]? = nil,
         message number: UInt64,
         size: Int,
         filler: Payload.Filler = .letters
@@ -104,6 +123,10 @@ extension LoadLoop {
         append("PUB ")
         scratch.append(contentsOf: room)
         append(" ")
+        if let inbox {
+            scratch.append(contentsOf: inbox)
+            append(" ")
+        }
         finishPublish(connection, number, size, filler)
     }
 

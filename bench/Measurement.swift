@@ -1,3 +1,4 @@
+import Glibc
 import Histogram
 
 /// A latency distribution in milliseconds.
@@ -114,6 +115,8 @@ func median(_ values: [Double]) -> Double? {
     let middle = sorted.count / 2
     return sorted.count % 2 == 1 ? sorted[middle] : (sorted[middle - 1] + sorted[middle]) / 2
 }
+
+func geometricMean(_ values: [Double]) -> Double { exp(values.map { log($0) }.reduce(0, +) / Double(values.count)) }
 
 /// Returns the value that `percent` of the values do not exceed. Nil if there are no values.
 func percentile(_ percent: Double, of values: [Double]) -> Double? {

@@ -145,7 +145,7 @@ struct List: ParsableCommand {
                 ["capacity heartbeats", "packet loss and jitter", "false closes, time to detect dead clients"],
                 ["capacity size", "none: it reads a report", "nodes, memory, bandwidth and cost at other sizes"],
                 [
-                    "peers", "connections, fan-out, publishes, commands, idling",
+                    "peers", "connections, fan-out, stored rooms, commands, idling",
                     "beside uWebSockets, JetStream and Redis",
                 ],
                 ["resubscribe", "clients leave and resume a busy room", "time to resume; nothing lost or reordered"],

@@ -11,10 +11,13 @@ struct Epoll {
     private typealias Create = @convention(c) (Int32) -> Int32
     private typealias Control = @convention(c) (Int32, Int32, Int32, UnsafeMutableRawPointer?) -> Int32
     private typealias Wait = @convention(c) (Int32, UnsafeMutableRawPointer, Int32, Int32) -> Int32
+    private typealias Poll =
+        @convention(c) (UnsafeMutablePointer<pollfd>, nfds_t, UnsafePointer<timespec>, UnsafeRawPointer?) -> Int32
 
     private let descriptor: Int32
     private let control: Control
     private let wait: Wait
+    private let poll: Poll
     private let events: UnsafeMutableRawPointer
     private static let capacity = 512
     /// `struct epoll_event` is packed on x86-64 only.
@@ -28,10 +31,11 @@ struct Epoll {
 
     init() throws {
         guard let create = dlsym(nil, "epoll_create1"), let control = dlsym(nil, "epoll_ctl"),
-            let wait = dlsym(nil, "epoll_wait")
+            let wait = dlsym(nil, "epoll_wait"), let poll = dlsym(nil, "ppoll")
         else { throw BenchError("the C library has no epoll") }
         self.control = unsafeBitCast(control, to: Control.self)
         self.wait = unsafeBitCast(wait, to: Wait.self)
+        self.poll = unsafeBitCast(poll, to: Poll.self)
         descriptor = unsafeBitCast(create, to: Create.self)(0o2000000)
         guard descriptor >= 0 else { throw BenchError("no epoll: \(lastError())") }
         events = .allocate(byteCount: Self.stride * Self.capacity, alignment: 16)
@@ -56,6 +60,13 @@ struct Epoll {
 
     /// Waits for events, at most `milliseconds`, and returns their number.
     func wait(milliseconds: Int32) -> Int { Int(max(0, wait(descriptor, events, Int32(Self.capacity), milliseconds))) }
+
+    /// Returns whether there are events within a time that is too short for `wait`, and leaves them to it.
+    func hasEvents(withinNanoseconds time: Int) -> Bool {
+        var entry: pollfd = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
+        var limit: timespec = timespec(tv_sec: time / 1_000_000_000, tv_nsec: time % 1_000_000_000)
+        return poll(&entry, 1, &limit, nil) > 0
+    }
 
     /// Returns an event of the last wait. Errors and hang-ups count as readable.
     @inline(__always)

@@ -10,6 +10,8 @@ enum Framing {
     case nats
     /// The head of an HTTP response, before the WebSocket frames or events.
     case httpHead
+    /// HTTP responses with a `Content-Length`. The payload is the body.
+    case httpResponse
     /// Server-sent events in HTTP chunks. Vencejo sends each event, and each id, in a chunk of its own.
     case events
 }
@@ -29,6 +31,7 @@ struct Cut {
         case .resp: try respLength(bytes, from: 0, depth: 0).map { Cut(opcode: 1, payload: 0..<$0, length: $0) }
         case .nats: try nats(bytes)
         case .httpHead: httpHead(bytes)
+        case .httpResponse: try httpResponse(bytes)
         case .events: try event(bytes)
         }
     }
@@ -91,6 +94,16 @@ struct Cut {
         guard let found = Scan.position(of: "\r\n\r\n", in: bytes, from: 0) else { return nil }
         let length = found + 4
         return Cut(opcode: 0, payload: 0..<length, length: length)
+    }
+
+    private static func httpResponse(_ bytes: UnsafeRawBufferPointer) throws(BenchError) -> Cut? {
+        guard let start = httpHead(bytes)?.length else { return nil }
+        let head: UnsafeRawBufferPointer = UnsafeRawBufferPointer(rebasing: bytes[..<start])
+        guard let size = Scan.number(after: "Content-Length: ", in: head) else {
+            throw BenchError("an HTTP response without a length")
+        }
+        guard size <= bytes.count - start else { return nil }
+        return Cut(opcode: 1, payload: start..<(start + Int(size)), length: start + Int(size))
     }
 
     /// Returns the end of the value that starts at `start`.

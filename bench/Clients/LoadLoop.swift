@@ -93,6 +93,13 @@ final class LoadLoop {
         return connection
     }
 
+    /// Opens a connection for the HTTP API, which is usable immediately.
+    func openHTTP(port: UInt16, tag: Int) throws -> Connection {
+        let connection: Connection = try add(try connectNonBlocking(port: port), tag: tag, framing: .httpResponse)
+        connection.state = .ready
+        return connection
+    }
+
     /// Opens a NATS connection, which is usable immediately.
     func openNATS(port: UInt16, tag: Int) throws -> Connection {
         let connection = try add(try connectNonBlocking(port: port), tag: tag, framing: .nats)
@@ -209,6 +216,12 @@ final class LoadLoop {
             if event.interest.contains(.read) { read(connection) }
         }
         flush()
+    }
+
+    /// A turn that waits until `deadline` at most. Whole milliseconds would send a paced load in bursts.
+    func turn(before deadline: UInt64) {
+        flush()
+        if epoll.hasEvents(withinNanoseconds: max(0, Int(deadline) - Int(Clock.now()))) { turn(milliseconds: 0) }
     }
 
     /// Runs turns until `condition` is true. Returns false if `seconds` pass first.

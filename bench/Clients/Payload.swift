@@ -25,6 +25,22 @@ enum Payload {
         hospital airport ferry number message update next first last 12 15 20 30 45 7
         """.split(separator: " ").map { Array($0.utf8) }
 
+    /// Messages take pieces of this, which is much cheaper than choosing their words. It is far longer than a
+    /// compressor's window, so that it rarely sees a piece twice.
+    private static let prose: [UInt8] = {
+        var (text, state): ([UInt8], UInt64) = ([], 0)
+        while text.count < 1 << 20 {
+            state = scramble(state)
+            text.append(contentsOf: words[Int((state >> 33) % UInt64(words.count))])
+            text.append(UInt8(ascii: " "))
+        }
+        return text
+    }()
+
+    private static func scramble(_ state: UInt64) -> UInt64 {
+        state &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
+    }
+
     /// Appends message `number` with `max(size, minimumSize)` bytes.
     static func append(_ number: UInt64, size: Int, filler: Filler = .letters, to out: inout [UInt8]) {
         out.append(contentsOf: head)
@@ -42,13 +58,11 @@ enum Payload {
 
     private static func appendWords(_ number: UInt64, count: Int, to out: inout [UInt8]) {
         let end = out.count + count
-        var state = number
+        var start: Int = Int(scramble(number) >> 33) % prose.count
         while out.count < end {
-            state = state &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
-            out.append(contentsOf: words[Int((state >> 33) % UInt64(words.count))])
-            out.append(UInt8(ascii: " "))
+            out.append(contentsOf: prose[start...].prefix(end - out.count))
+            start = 0
         }
-        out.removeLast(out.count - end)
     }
 
     /// Returns whether a message of this size ends where it should. `numberEnd` is the position that `next` has left.

@@ -13,6 +13,8 @@ struct Deployment {
     var ports: [UInt16]
     var wire: Wire
     var servers: [ServerProcess]
+    /// The ports for WebSockets and HTTP, if `ports` are for RESP or NATS.
+    var webPorts: [UInt16] = []
     /// Each client is a different user.
     var namesUsers = false
     /// Subscribers use `/sse` instead of WebSockets.
@@ -44,6 +46,8 @@ struct Deployment {
 
     /// Returns the resident memory of all processes. Shared pages count for each of them.
     func residentBytes() -> UInt64 { servers.map { $0.residentBytes() }.reduce(0, +) }
+
+    func writtenBytes() -> UInt64 { servers.map { $0.writtenBytes() }.reduce(0, +) }
 
     func descriptorCount() -> Int { servers.map { $0.descriptorCount() }.reduce(0, +) }
 

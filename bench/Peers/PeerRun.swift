@@ -10,11 +10,14 @@ struct PeerRun {
     let commands: [Peers.Command]
     private(set) var table = PeerTable()
     private(set) var details: [BenchmarkReport.Detail] = []
+    /// The missed goals that are not in `table`.
+    private(set) var breaches: [String] = []
 
     mutating func measure(_ workload: Peers.Workload) throws {
         switch workload {
         case .connections: try connections(nil)
         case .fanOut: try fanOut()
+        case .rooms: try rooms()
         case .publish: try publish()
         case .commands: try keyCommands()
         case .idle: try idle()
@@ -119,62 +122,36 @@ struct PeerRun {
 
     // MARK: Logs and keys
 
+    private mutating func rooms() throws {
+        let report = try RoomRun(scene, rounds: rounds, scale: scale, seconds: seconds).report()
+        details += report.details
+        breaches += report.breaches
+    }
+
     /// Warms the clusters up, and returns each one's rounds.
-    private func publishes(_ contenders: [Contender], count: Int, inFlight: Int, size: Int = 128, seconds: Double)
-        throws -> [(server: String, result: QuorumRound)]
+    private func publishes(_ contenders: [Contender], _ load: RoomLoad, count: Int)
+        throws -> [(server: String, result: QuorumRound.Result)]
     {
-        for each in contenders { _ = try QuorumRound(each.deployment, node: 0, count: scaled(5000), inFlight: 256) }
+        for each in contenders { try QuorumRound(each, .pipelined, node: 0).run(count: scaled(5000)) }
         return try turns(contenders).map { round, each in
             rest()
-            let result = try QuorumRound(
-                each.deployment,
-                node: round,
-                count: scaled(count),
-                inFlight: inFlight,
-                size: size,
-                seconds: seconds
-            )
-            return (each.name, result)
+            return (each.name, try QuorumRound(each, load, node: round).run(count: scaled(count), seconds: seconds))
         }
     }
 
     private mutating func publish() throws {
-        let (own, plain) = (try scene.vencejo(nodes: 3, speaksRedis: true), try scene.jetStream(syncs: false))
-        let contenders = try [own] + plain + scene.jetStream(syncs: true)
-        let many = try publishes(contenders, count: 60_000, inFlight: 256, seconds: seconds)
-        let lone = try publishes(contenders, count: 3000, inFlight: 1, seconds: seconds)
-        for syncs in [false, true] {
-            let (pair, suffix) = ([own.name, JetStream.name(syncs: syncs)], syncs ? ", both sync" : "")
-            let rate = PeerFigure("quorum publishes, 256 in flight\(suffix)", "1/s", .ratio(.atLeast(syncs ? 3 : 1.2)))
-            let cpuGoal: PeerFigure.Goal? = syncs ? nil : .ratio(.atMost(0.4))
-            let cpu = PeerFigure("CPU per quorum publish, 256 in flight\(suffix)", "us", cpuGoal)
-            for (server, result) in many where pair.contains(server) {
-                table.add(rate, result.rate, of: server)
-                table.add(cpu, result.cpuMicroseconds, of: server, kernel: result.kernelShare)
-            }
-            addLatencies("quorum publish, 1 in flight\(suffix)", lone.filter { pair.contains($0.server) })
+        let contenders = try [scene.vencejo(nodes: 3, speaksRedis: true)] + scene.jetStream(syncs: false)
+        let cpu = PeerFigure("CPU per quorum publish, 256 in flight", "us", .ratio(.atMost(0.4)))
+        for (server, result) in try publishes(contenders, .pipelined, count: 60_000) {
+            table.add(cpu, result.cpuMicroseconds, of: server, kernel: result.kernelShare)
         }
         // In prolonged rounds, a faster server stores more.
-        if seconds == 0 {
-            let total = scaled(10_000 + rounds * 63_000)
-            let memory = PeerFigure("largest node after \(total) publishes", "MiB", .absolute(.atMost(50)))
-            for contender in contenders {
-                let bytes = contender.deployment.servers.map { $0.residentBytes() }.max() ?? 0
-                table.add(memory, Double(bytes) / 1_048_576, of: contender.name)
-            }
-        }
-        // These two show how much of a lone publish is the disk's.
-        let unsynced = try [scene.vencejo(nodes: 3, speaksRedis: true, awaitsSync: false)] + plain
-        addLatencies("unsynced publish, 1 in flight", try publishes(unsynced, count: 3000, inFlight: 1, seconds: 0))
-        let bare = try (0..<rounds).map { _ in try BareQuorum.measure(count: scaled(3000), directory: scene.directory) }
-        let rows = [("p50", bare.map(\.p50)), ("p99.9", bare.map(\.p999))].map { [$0, format(median($1) ?? 0)] }
-        details.append(.init(title: "A bare quorum write", columns: ["latency", "ms"], rows: rows))
-    }
-
-    private mutating func addLatencies(_ name: String, _ results: [(server: String, result: QuorumRound)]) {
-        for (server, result) in results {
-            table.add(PeerFigure("\(name), p50", "ms", nil), result.latency.p50, of: server, kernel: result.kernelShare)
-            table.add(PeerFigure("\(name), p99.9", "ms", nil), result.latency.p999, of: server)
+        guard seconds == 0 else { return }
+        let total = scaled(5000 + rounds * 60_000)
+        let memory = PeerFigure("largest node after \(total) publishes", "MiB", .absolute(.atMost(50)))
+        for contender in contenders {
+            let bytes = contender.deployment.servers.map { $0.residentBytes() }.max() ?? 0
+            table.add(memory, Double(bytes) / 1_048_576, of: contender.name)
         }
     }
 
@@ -184,7 +161,7 @@ struct PeerRun {
         let own = try scene.vencejo(nodes: 3, speaksRedis: true, tables: certificate.meshTable)
         let contenders = try [own] + scene.jetStream(syncs: true, certificate: certificate)
         let rate = PeerFigure("quorum publishes of 1 KB, 256 in flight, both sync, TLS", "1/s", .ratio(.atLeast(2)))
-        let results = try publishes(contenders, count: 30_000, inFlight: 256, size: 1024, seconds: seconds)
+        let results = try publishes(contenders, RoomLoad(size: 1024), count: 30_000)
         for (server, result) in results { table.add(rate, result.rate, of: server) }
     }
 
@@ -237,7 +214,7 @@ struct PeerRun {
         // Frozen nodes would be the most frugal of all.
         for (_, contender) in cases where contender.name == PeerTable.own {
             for node in contender.deployment.ports.indices {
-                _ = try QuorumRound(contender.deployment, node: node, count: 64, inFlight: 64)
+                try QuorumRound(contender, .pipelined, node: node).run(count: 64)
             }
         }
     }

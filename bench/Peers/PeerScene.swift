@@ -4,6 +4,14 @@ import ArgumentParser
 struct Contender {
     let name: String
     var deployment: Deployment
+
+    /// The same servers for WebSocket clients. Where there is a choice, `node` selects theirs.
+    func overWebSocket(node: Int) -> Contender {
+        var other: Contender = self
+        other.deployment.ports = [deployment.webPorts[node % deployment.webPorts.count]]
+        if deployment.speaksRedis { other.deployment.wire = .centrifugo }
+        return other
+    }
 }
 
 /// Starts fresh servers for the workloads of `bench peers`. A peer that is not installed yields an empty list.
@@ -23,6 +31,9 @@ final class PeerScene {
         natsServer = SystemTool.find(options.natsServer ?? "nats-server")
     }
 
+    /// The same programs with a directory of their own, which is removed with the returned scene.
+    func anew() throws -> PeerScene { try PeerScene(options) }
+
     /// Where the servers keep their data.
     var directory: String { workspace.path }
 
@@ -31,13 +42,9 @@ final class PeerScene {
         return stores.map(\.version) + (nats ?? []).suffix(1).map { .init(name: "nats", value: String($0)) }
     }
 
-    func vencejo(
-        nodes: Int = 1,
-        threads: Int? = nil,
-        speaksRedis: Bool = false,
-        awaitsSync: Bool = true,
-        tables: String = ""
-    ) throws -> Contender {
+    func vencejo(nodes: Int = 1, threads: Int? = nil, speaksRedis: Bool = false, tables: String = "") throws
+        -> Contender
+    {
         let cluster = try VencejoCluster(
             name: unique(PeerTable.own),
             nodeCount: nodes,
@@ -45,8 +52,9 @@ final class PeerScene {
             workspace: workspace,
             hasRedisClients: speaksRedis,
             threads: threads ?? options.threads
-        ) { ($0.awaitsSync, $0.tables) = (awaitsSync, tables) }
+        ) { $0.tables = tables }
         var deployment = Deployment(cluster)
+        deployment.webPorts = deployment.ports
         if speaksRedis { (deployment.wire, deployment.ports) = (.redis, cluster.file.nodes.map(\.respPort)) }
         return Contender(name: PeerTable.own, deployment: deployment)
     }

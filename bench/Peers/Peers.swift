@@ -14,7 +14,7 @@ struct Peers: ParsableCommand {
     enum Workload: String, CaseIterable {
         case connections
         case fanOut = "fan-out"
-        case publish, commands, idle, shards, crowd
+        case rooms, publish, commands, idle, shards, crowd
         case tlsConnections = "tls-connections"
         case tlsFanOut = "tls-fan-out"
         case tlsPublish = "tls-publish"
@@ -32,7 +32,7 @@ struct Peers: ParsableCommand {
     var workloads = Choice<Workload>()
     @Option(help: "Rounds of each workload.")
     var rounds = 5
-    @Option(help: "Prolongs each round to this many seconds, except those of bare loops and unsynced publishes.")
+    @Option(help: "Prolongs each round to this many seconds, except those of bare loops.")
     var seconds = 0.0
     @Option(help: "The Redis commands of the workload commands, separated by commas.")
     var commands = Choice<Command>()
@@ -78,8 +78,8 @@ struct Peers: ParsableCommand {
             "peers",
             versions: scene.versions,
             ["rounds": rounds, "scale": scale, "seconds": seconds],
-            details: [table] + run.details,
-            breaches: failures + missed
+            details: (table.rows.isEmpty ? [] : [table]) + run.details,
+            breaches: failures + missed + run.breaches
         )
         try output.finish(report, Thresholds())
     }

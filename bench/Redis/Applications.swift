@@ -1,5 +1,4 @@
 import ArgumentParser
-import Glibc
 
 /// Compares one node with one Redis server, and three nodes with a master and two replicas.
 struct Applications: ParsableCommand {
@@ -50,7 +49,7 @@ struct Applications: ParsableCommand {
         progress.finish()
 
         let columns = ours.indices.map { column in table.map { $0[column] } }
-        let means = columns.map { exp($0.map { log($0) }.reduce(0, +) / Double($0.count)) }
+        let means = columns.map(geometricMean)
         let rows = zip(works.cases.map(\.label) + ["geometric mean"], table + [means]).map { [$0] + $1.map(format) }
         var verdicts = Verdicts()
         var goals: [[String]] = []

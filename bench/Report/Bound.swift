@@ -53,3 +53,6 @@ func formatRange(_ values: [Double]) -> String {
     guard let lowest = values.min(), let highest = values.max() else { return "" }
     return "\(format(lowest)) to \(format(highest))"
 }
+
+/// Two cells, which are empty if there is no value.
+func medianAndRange(_ values: [Double]) -> [String] { [median(values).map(format) ?? "", formatRange(values)] }

@@ -40,8 +40,6 @@ struct ClusterFile {
     var redirectAbove = 0.0
     /// True if publications are compressed for clients that support it.
     var compresses = false
-    /// False if publishes are acknowledged before they are synced.
-    var awaitsSync = true
     /// The time after which messages expire. Nil: never.
     var retentionSeconds: Int?
     /// In seconds. Nil for the server's default.
@@ -170,7 +168,6 @@ struct ClusterFile {
             retention_bytes = 0
 
             """
-        if !awaitsSync { out += "sync = \"everysec\"\n" }
         if let retentionSeconds { out += "retention_time = \"\(retentionSeconds)s\"\n" }
         return out + tables
     }

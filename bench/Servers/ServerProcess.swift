@@ -122,21 +122,24 @@ final class ServerProcess {
     }
 
     /// Returns the resident memory (VmRSS) in bytes.
-    func residentBytes() -> UInt64 { Self.kibibytes("VmRSS:", in: "/proc/\(pid)/status") * 1024 }
+    func residentBytes() -> UInt64 { Self.number(after: "VmRSS:", in: "/proc/\(pid)/status") * 1024 }
 
     /// Returns the proportional memory (Pss) in bytes, in which shared pages count partially.
-    func proportionalBytes() -> UInt64 { Self.kibibytes("Pss:", in: "/proc/\(pid)/smaps_rollup") * 1024 }
+    func proportionalBytes() -> UInt64 { Self.number(after: "Pss:", in: "/proc/\(pid)/smaps_rollup") * 1024 }
 
     /// Without the pages of the program and its libraries.
     func ownBytes() -> UInt64 { Self.ownBytes(of: pid) }
 
-    static func ownBytes(of pid: pid_t) -> UInt64 { kibibytes("RssAnon:", in: "/proc/\(pid)/status") * 1024 }
+    static func ownBytes(of pid: pid_t) -> UInt64 { number(after: "RssAnon:", in: "/proc/\(pid)/status") * 1024 }
+
+    /// The pages of files that the server has changed so far. A page counts again after each sync.
+    func writtenBytes() -> UInt64 { Self.number(after: "write_bytes:", in: "/proc/\(pid)/io") }
 
     func descriptorCount() -> Int {
         (try? FileManager.default.contentsOfDirectory(atPath: "/proc/\(pid)/fd").count) ?? 0
     }
 
-    private static func kibibytes(_ field: String, in path: String) -> UInt64 {
+    private static func number(after field: String, in path: String) -> UInt64 {
         guard let text = try? String(contentsOfFile: path, encoding: .utf8) else { return 0 }
         for line in text.split(separator: "\n") where line.hasPrefix(field) {
             return line.split(whereSeparator: { $0 == " " || $0 == "\t" }).dropFirst().first.flatMap { UInt64($0) } ?? 0

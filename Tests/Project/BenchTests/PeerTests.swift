@@ -56,6 +56,19 @@ import Testing
         #expect(Array(table.judge().detail.rows[0].suffix(3)) == ["1.00 to 9.00", "2.00 to 8.00", "0.500 to 3.00"])
     }
 
+    @Test("the ratios of stored rooms favour Vencejo above 1, and a peer that is missing misses no goal")
+    func roomRatios() {
+        var table: RoomTable = RoomTable(peers: ["peer": .atLeast(3), "missing": .atLeast(3)])
+        for (server, rate, time) in [("vencejo", 16.0, 4.0), ("peer", 2.0, 2.0)] {
+            table.add("rate", rate, of: server, prefersMore: true)
+            table.add("time", time, of: server, prefersMore: false)
+        }
+        let (detail, breaches) = table.judge()
+        #expect(detail.rows[0] == ["peer", "2.00", "0.500", "time", "8.00", "rate", ">= 3.00 x", "not met"])
+        #expect(detail.rows[1].last == "not measured")
+        #expect(breaches == ["target missed: 1 of 1 goals are not met"])
+    }
+
     @Test("a bare crowd delivers each record to a whole room")
     func bareCrowd() throws {
         let crowd = BareCrowd(connections: 20, roomSize: 5, publishes: 18, rate: 1000)

@@ -91,6 +91,21 @@ struct ProtocolTests {
         #expect(throws: BenchError.self) { try with("MSG room 1 x\r\n") { try Cut.first(.nats, in: $0) } }
     }
 
+    @Test("an HTTP response ends after its body, and needs a length")
+    func httpResponses() throws {
+        let response: String = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}"
+        let cut: Cut? = try with(response + "HTTP") { try Cut.first(.httpResponse, in: $0) }
+        #expect(cut?.length == 40 && cut?.payload == 38..<40)
+        for length in 0..<response.utf8.count {
+            let bytes: [UInt8] = Array(response.utf8.prefix(length))
+            let part: Cut? = try bytes.withUnsafeBytes { try Cut.first(.httpResponse, in: $0) }
+            #expect(part == nil)
+        }
+        #expect(throws: BenchError.self) {
+            try with("HTTP/1.1 200 OK\r\n\r\n") { try Cut.first(.httpResponse, in: $0) }
+        }
+    }
+
     @Test("Protobuf replies are classified, and compressed frames are flagged")
     func encodings() throws {
         // Lengths of one byte and of two; a push has no id.
