@@ -1,6 +1,7 @@
-"""Runs the benchmarks of docs/reference/measurements.md, and rewrites that page's tables.
+"""Runs the benchmarks of docs/reference/measurements.md, and rewrites its tables and one of capacity.md.
 
-Sections that already have a result are skipped, so an interrupted run can be resumed.
+Sections that already have a result are skipped, so an interrupted run can be resumed. A table without a
+result stays as it is.
 """
 
 import argparse
@@ -10,10 +11,11 @@ import sys
 import time
 from pathlib import Path
 
-from page import disturbances, write_page
+from page import disturbances, rewrite
 from sections import ON_REQUEST, SECTIONS, Section
 
 ROOT = Path(__file__).resolve().parents[2]
+PAGES = [ROOT / "docs/reference/measurements.md", ROOT / "docs/operations/capacity.md"]
 
 
 def parse_options() -> argparse.Namespace:
@@ -102,12 +104,13 @@ def main() -> int:
     reports = {name: json.loads(file.read_text()) for name, file in files.items() if file.exists()}
     if not reports:
         sys.exit(f"no section of the page has a result in {options.results}, so the page is unchanged")
-    source = ROOT / "docs/reference/measurements.md"
-    target = options.results / source.name if options.tiny else source
-    write_page(source, target, reports)
-    missing = [name for name in files if name not in reports]
-    print(f"wrote {target}" + (f", without {', '.join(missing)}" if missing else ""))
-    return 1 if missing else 0
+    for source, text in zip(PAGES, rewrite([page.read_text() for page in PAGES], reports), strict=True):
+        target = options.results / source.name if options.tiny else source
+        target.write_text(text)
+        print(f"wrote {target}")
+    if missing := [name for name in files if name not in reports]:
+        print(f"unchanged, without a result: {', '.join(missing)}")
+    return 0 if measured.issuperset(wanted) else 1
 
 
 sys.exit(main())

@@ -1,4 +1,4 @@
-"""The generated blocks of the page. Each turns the reports of its sections into a table."""
+"""The generated blocks of the pages. Each turns the reports of its sections into a table."""
 
 import re
 import statistics
@@ -7,6 +7,9 @@ from collections.abc import Callable
 from tables import Report, Row, detail, measurements, number, table
 
 PEERS = {"redis": "Redis", "valkey": "Valkey", "nats": "nats-server", "uwebsockets": "uWebSockets"}
+JETSTREAMS = {"JetStream": "unsynced", "JetStream, sync always": "synced"}
+# The assumptions of docs/operations/capacity.md.
+CPU_ALLOWANCE, CPU_LOAD = 3, 0.7
 
 
 def spread(middle: str | float, extremes: str) -> str:
@@ -38,6 +41,41 @@ def peers(heading: str, labels: dict[str, str]) -> Callable[[Report], str]:
         return table(rows, heading, "Vencejo", "peer", "ratio", "which=faster peer")
 
     return make
+
+
+def rooms(report: Report) -> str:
+    """The figures with their ratios, and then the lone publish beside the bare disk."""
+    rows = detail(report, "Stored rooms")
+    for row in rows:
+        row["own"] = spread(row["vencejo"], row["range"])
+        for peer in JETSTREAMS:
+            row[f"ratio to {peer}"] = spread(row[f"ratio to {peer}"], row[f"range to {peer}"])
+    summary = detail(report, "Ratios of stored rooms")
+    for key, label in ("geometric mean", "geometric mean"), ("worst", "worst ratio"), ("best", "best ratio"):
+        rows.append({"figure": f"**{label}**"} | {f"ratio to {line['peer']}": line[key] for line in summary})
+    columns = [column for peer, name in JETSTREAMS.items() for column in (f"{peer}={name}", f"ratio to {peer}=ratio")]
+    names = {"vencejo": "Vencejo"} | {peer: f"JetStream, {name}" for peer, name in JETSTREAMS.items()}
+    lone = [
+        {"of": names.get(row["of"], row["of"])}
+        | {share: spread(row[f"{share} ms"], row[f"{share} range"]) for share in ("p50", "p99.9")}
+        for row in detail(report, "A lone publish")
+    ]
+    latencies = table(lone, "of=one at a time", "p50=p50, ms", "p99.9=p99.9, ms")
+    return f"{table(rows, 'figure', 'own=Vencejo', *columns)}\n\n{latencies}"
+
+
+def costs(report: Report) -> str:
+    rows = detail(report, "Cost of a publish")
+    for row in rows:
+        rate = float(row["1/s"])
+        if row["load"] == "pipelined":
+            row["load"] = f"{number(rate)}, saturated"
+        row["cpu"] = spread(row["CPU us"], row["CPU range"])
+        row["cores"] = f"{rate * float(row['CPU us']) / 1e6 * CPU_ALLOWANCE / CPU_LOAD:.1f}"
+        row["MB"] = rate * float(row["disk bytes"]) / 1e6
+    cores = f"cores=**Cores:** rate × CPU × {CPU_ALLOWANCE} / {CPU_LOAD}"
+    columns = "load=Publishes/s that a node stores", "cpu=CPU for each, µs", cores
+    return table(rows, *columns, "disk bytes=Bytes written for each", "MB=Written, MB/s")
 
 
 def controls(report: Report) -> str:
@@ -146,24 +184,18 @@ def regions(report: Report) -> str:
     return f"A message reaches a subscriber at the standby after {', and '.join(lags)}."
 
 
-PUBLISH = {
-    "quorum publishes, 256 in flight": "publishes/s, peer unsynced",
-    "quorum publishes, 256 in flight, both sync": "publishes/s, peer synced",
-    "quorum publishes of 1 KB.*": "publishes/s, peer synced, TLS",
-    "quorum publish, 1 in flight, p50": "lone publish, p50 in ms, peer unsynced",
-    "quorum publish, 1 in flight, p99.9": "lone publish, p99.9 in ms, peer unsynced",
-    "quorum publish, 1 in flight, both sync, p50": "lone publish, p50 in ms, peer synced",
-}
 FAN_OUT = {rf"CPU per delivery to \d+, {count} in flight": f"{count}" for count in (1, 4, 64)} | {".*TLS": "4, TLS"}
 CONNECTIONS = {"CPU.*close": "CPU, µs", "CPU.*one at a time": "CPU, µs, one at a time", "CPU.*TLS": "CPU, µs, TLS"}
 CONNECTIONS |= {"CPU.*subscribe only": "CPU, µs, one at a time, without the close"}
 CONNECTIONS |= {"memory.*connection": "memory, KiB", "memory.*TLS": "memory, KiB, TLS"}
 
 BLOCKS: dict[str, Callable[..., str]] = {
-    "publish": peers("work", PUBLISH),
+    "tls": peers("work", {"quorum publishes of 1 KB.*": "publishes/s"}),
     "fanout": peers("in flight", FAN_OUT),
     "connections": peers("per connection", CONNECTIONS),
+    "rooms": rooms,
+    "costs": costs,
     **{make.__name__: make for make in (applications, controls, faults, crowd, ramp, compare, memory, regions)},
 }
 # Any other block shows the section of its own name.
-SOURCES = {"faults": ["kills", "faults"]}
+SOURCES = {"faults": ["kills", "faults"], "costs": ["rooms"]}

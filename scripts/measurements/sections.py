@@ -13,7 +13,7 @@ class Section(NamedTuple):
 
 
 def peers(name: str, seconds: int, load: str) -> Section:
-    return Section(name, seconds, f"peers --seconds 10 --workloads {load}", "--scale 0.02 --rounds 1 --seconds 0")
+    return Section(name, seconds, f"peers --seconds 10 --workloads {load}", TINY_PEERS)
 
 
 def hold(name: str, seconds: int, load: str) -> Section:
@@ -22,10 +22,12 @@ def hold(name: str, seconds: int, load: str) -> Section:
 
 
 BRIEFLY = "--seconds 0.2 --rounds 1"
+TINY_PEERS = "--scale 0.02 --rounds 1 --seconds 0"
 TINY_FAULT = "--cells kill --rounds 1 --nodes 3"
 
 SECTIONS = [
-    peers("publish", 440, "publish,tls-publish"),
+    Section("rooms", 330, "peers --workloads rooms --rounds 3 --seconds 2 --no-redis --no-valkey", TINY_PEERS),
+    peers("tls", 120, "tls-publish --no-redis --no-valkey"),
     Section("kills", 160, "faults --victims owner --cells kill --rounds 30", TINY_FAULT),
     peers("fanout", 420, "fan-out,tls-fan-out --no-redis --no-valkey"),
     peers("connections", 230, "connections,tls-connections"),
@@ -58,6 +60,7 @@ SECTIONS = [
 # These run only when named, and leave a report but no table.
 ON_REQUEST = [
     peers("commands", 340, "commands --commands SET,ZADD"),
+    Section("publish", 30, "peers --workloads publish", TINY_PEERS),
     Section("cluster", 160, "peers --workloads idle,shards,crowd", "--scale 0.02 --rounds 1"),
     Section("overload", 45, "overload", "--seconds 2 --publishers 2 --fan-out 2"),
     Section("link", 70, "faults --cells link --nodes 3 --rounds 1", "--quick --balancers nginx"),
