@@ -35,7 +35,7 @@ final class TLSClient {
 
     /// Stands in for `send` and `recv` on a non-blocking socket, including `errno`. Both advance the handshake.
     final class Session {
-        private static let longestRecord = 16_384
+        static let longestRecord = 16_384
         private let handle: OpaquePointer
 
         fileprivate init(_ handle: OpaquePointer) { self.handle = handle }
@@ -44,6 +44,11 @@ final class TLSClient {
 
         /// After `EAGAIN`: true if only input from the server will help.
         var awaitsInput: Bool { SSL_want(handle) == SSL_READING }
+
+        /// On a blocking socket: completes the handshake.
+        func connect() throws {
+            guard outcome(SSL_do_handshake(handle)) == 1 else { throw BenchError("a TLS handshake has failed") }
+        }
 
         func send(_ bytes: UnsafeRawPointer, _ count: Int) -> Int {
             outcome(SSL_write(handle, bytes, Int32(clamping: count)))

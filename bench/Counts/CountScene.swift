@@ -10,14 +10,19 @@ final class CountScene {
     static let width = 50
     private static let apiKey = "an-api-key-only-for-this-count-0123"
 
+    /// Receives the requests of hooks and webhooks.
+    let application: CountApplication
+    /// The token of browsers.
+    let token: String
     private let cluster: VencejoCluster
     private let callgrind: Callgrind
     private let entry: Int
-    private let token: String
 
     var node: ClusterFile.Node { cluster.file.nodes[entry] }
 
-    init(nodes: Int, threads: Int, binary: String, workspace: Workspace) throws {
+    init(_ setup: CountSetup, nodes: Int, threads: Int, binary: String, workspace: Workspace) throws {
+        application = try CountApplication()
+        let (url, certificate) = (application.url, setup == .tls ? try Certificate(in: workspace) : nil)
         callgrind = try Callgrind(in: workspace)
         cluster = try VencejoCluster(
             name: "counts",
@@ -28,7 +33,7 @@ final class CountScene {
             hasRedisClients: true,
             threads: threads
         ) { file in
-            file.special = CountedWork.namespaces
+            file.special = setup.namespaces(calling: url)
             file.tables = """
                 [liveness]
                 suspect_ms = 30000
@@ -36,7 +41,8 @@ final class CountScene {
                 api_key = "\(Self.apiKey)"
                 token_secret = "a-token-secret-only-for-this-count-0123"
                 default_access = "allow"
-
+                \(setup.settings(calling: url))
+                \(certificate?.clientTable ?? "")
                 """
         }
         // A young cluster is still moving its leaderships.
@@ -69,8 +75,8 @@ final class CountScene {
 
     func redisClient() throws -> CountClient { try CountClient(port: node.respPort) }
     func redisClients() throws -> [CountClient] { try (0..<Self.width).map { _ in try redisClient() } }
-    func backends() throws -> [CountClient] {
-        try (0..<Self.width).map { _ in try CountClient(port: node.gatewayPort) }
+    func backends(tls: TLSClient? = nil) throws -> [CountClient] {
+        try (0..<Self.width).map { _ in try CountClient(port: node.gatewayPort, tls: tls) }
     }
 
     /// A call of the server API.
@@ -86,10 +92,10 @@ final class CountScene {
     /// The header field of a browser that has no SDK.
     var authorization: String { "Authorization: Bearer \(token)\r\n" }
 
-    /// Connects as an SDK does, and subscribes.
-    func browser(in rooms: [String] = []) throws -> CountClient {
-        let client = try CountClient(port: node.gatewayPort, upgrading: "/connection/websocket")
-        let subscribes = rooms.enumerated().map { #"{"id":\#($0 + 2),"subscribe":{"channel":"\#($1)"}}"# }
+    /// Connects as an SDK does, and subscribes. `options` are more members of each request, each after a comma.
+    func browser(in rooms: [String] = [], options: String = "") throws -> CountClient {
+        let client = try CountClient(port: node.gatewayPort, upgrading: "/connection/websocket", encoding: .json)
+        let subscribes = rooms.enumerated().map { #"{"id":\#($0 + 2),"subscribe":{"channel":"\#($1)"\#(options)}}"# }
         try client.send(([#"{"id":1,"connect":{"token":"\#(token)"}}"#] + subscribes).flatMap(CountClient.frame))
         try client.expect(#""connect":"#)
         try client.expect(#""subscribe":"#, count: rooms.count)
@@ -100,31 +106,37 @@ final class CountScene {
     ///
     /// - Parameters:
     ///   - mark: ends the wait for one reply.
+    ///   - marks: how often each reply has the mark.
     ///   - operations: how many each request counts as.
+    ///   - meanwhile: does what the replies wait for.
     ///   - then: waits for what else the requests cause.
     ///   - request: gets a number that is new for each request.
     func together(
         _ clients: [CountClient],
         each: Int = 1,
         until mark: StaticString,
+        marks: Int = 1,
         operations: Int = 1,
+        meanwhile: @escaping () throws -> Void = {},
         then: @escaping () throws -> Void = {},
         _ request: @escaping (Int) -> [UInt8]
     ) -> Round {
-        let server = cluster.servers[entry]
-        return { round in
+        { [self] round in
             let requests = clients.indices.map { client in
                 (0..<each).flatMap { request((round * clients.count + client) * each + $0) }
             }
-            // The node finds them all at once, however fast this machine is.
-            server.signal(SIGSTOP)
-            do {
-                defer { server.signal(SIGCONT) }
-                for (client, bytes) in zip(clients, requests) { try client.send(bytes) }
-            }
-            for client in clients { try client.expect(mark, count: each) }
+            try atOnce { for (client, bytes) in zip(clients, requests) { try client.send(bytes) } }
+            try meanwhile()
+            for client in clients { try client.expect(mark, count: each * marks) }
             try then()
             return clients.count * each * operations
         }
+    }
+
+    /// Lets the node find all that `send` sends at once, however fast this machine is.
+    func atOnce(_ send: () throws -> Void) rethrows {
+        cluster.servers[entry].signal(SIGSTOP)
+        defer { cluster.servers[entry].signal(SIGCONT) }
+        try send()
     }
 }

@@ -21,9 +21,10 @@ extension CountedWork {
     }
 
     /// Backends that publish to rooms with one reader each.
-    private static func delivering(
+    static func delivering(
         _ name: String,
         prefix: String,
+        options: String = "",
         until mark: StaticString,
         to reader: @escaping @Sendable (CountScene, _ room: String) throws -> CountClient
     ) -> CountedWork {
@@ -31,7 +32,7 @@ extension CountedWork {
             let readers = try (0..<CountScene.width).map { try reader(scene, room($0, prefix: prefix)) }
             let hear = { for reader in readers { try reader.expect(mark) } }
             return scene.together(try scene.backends(), until: #""offset""#, then: hear) {
-                scene.call("publish", publication(to: room($0, prefix: prefix)))
+                scene.call("publish", publication(to: room($0, prefix: prefix), options: options))
             }
         }
     }
@@ -39,7 +40,7 @@ extension CountedWork {
     static let features: [CountedWork] = [
         publishing("http-publish-4-kb", data: document) { _ in "" },
         publishing("http-publish-with-key") { #", "idempotency_key": "order-\#($0)""# },
-        publishing("http-publish-with-tags") { _ in #", "tags": {"kind": "note", "level": "3"}"# },
+        publishing("http-publish-with-tags") { _ in tags },
         CountedWork("http-publish-to-new-rooms") { scene in
             scene.together(try scene.backends(), until: #""offset""#) {
                 scene.call("publish", publication(to: "new\($0)"))
@@ -75,7 +76,7 @@ extension CountedWork {
         },
         delivering("deliver-to-sse", prefix: "events", until: "48151") { scene, room in
             let client = try CountClient(port: scene.node.gatewayPort)
-            try client.send(Array("GET /sse?room=\(room) HTTP/1.1\r\nHost: x\r\n\(scene.authorization)\r\n".utf8))
+            try client.send(CountClient.get("/sse?room=\(room)", fields: scene.authorization))
             try client.expect("\r\n\r\n")
             return client
         },

@@ -2,6 +2,9 @@
 extension CountedWork {
     static let text = String(repeating: "x", count: 128)
     static let message = #"{"id": 48151, "user": "ann", "text": "\#(text.prefix(80))", "sent": 1799000000}"#
+    /// What `message` has once, and no id or time can have.
+    static let messageMark: StaticString = #"xx""#
+    static let tags: String = #", "tags": {"kind": "note", "level": "3"}"#
 
     static func room(_ number: Int, prefix: String = "room") -> String { "\(prefix)\(number % CountScene.width)" }
 

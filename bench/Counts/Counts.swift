@@ -46,21 +46,24 @@ struct Counts: ParsableCommand {
         let (works, records) = (try chosenWorks(), try recorded.map(readRecords))
         if let profiles { try FileManager.default.createDirectory(atPath: profiles, withIntermediateDirectories: true) }
         var progress = Progress()
-        progress.announce("starting the nodes", 0)
-        let (binary, workspace) = (try servers.findVencejo(), try servers.makeWorkspace())
-        let scene = try CountScene(nodes: nodes, threads: threads, binary: binary, workspace: workspace)
-        defer { scene.stop() }
+        let binary = try servers.findVencejo()
         var counts: [Count] = []
         var breaches: [String] = []
-        for work in works {
-            progress.announce(work.name, Double(counts.count) / Double(works.count))
-            var count = try scene.count(work, keepingProfilesIn: profiles)
-            // A disturbance can only add turns, and so instructions.
-            for _ in 0..<2 where records.map({ !count.breaches(of: $0).isEmpty }) == true {
-                count = try scene.count(work, keepingProfilesIn: profiles)
+        for setup in CountSetup.allCases where works.contains(where: { $0.setup == setup }) {
+            progress.announce("starting the nodes", Double(counts.count) / Double(works.count))
+            let workspace = try servers.makeWorkspace()
+            let scene = try CountScene(setup, nodes: nodes, threads: threads, binary: binary, workspace: workspace)
+            defer { scene.stop() }
+            for work in works where work.setup == setup {
+                progress.announce(work.name, Double(counts.count) / Double(works.count))
+                var count = try scene.count(work, keepingProfilesIn: profiles)
+                // A disturbance can only add turns, and so instructions.
+                for _ in 0..<2 where records.map({ !count.breaches(of: $0).isEmpty }) == true {
+                    count = try scene.count(work, keepingProfilesIn: profiles)
+                }
+                counts.append(count)
+                breaches += records.map(count.breaches) ?? []
             }
-            counts.append(count)
-            breaches += records.map(count.breaches) ?? []
         }
         progress.finish()
         let report = BenchmarkReport(
