@@ -31,13 +31,15 @@ struct StreamWrite {
         _ changes: inout [PartitionState.Effect],
         _ repeats: inout [Int]?
     ) -> PublishOutcome {
-        if state.mayHaveChanges, let refusal = imitationRefusal(state) { return refusal }
+        for body in command.messages where state.mayHaveChanges {
+            if let refusal = state.refusal(ofImitation: body, in: room) { return refusal }
+        }
         let next = state.head(of: room).next
         let status = state.stream(of: room, at: state.now)
         let isUnused = status == nil && next == 1
         let exists = !isUnused && status?.isDeleted != true
         guard exists || command.action == .create || command.action == .appendOrCreate && isUnused else {
-            return receipt(.notFound, state)
+            return receipt(.notFound, &state)
         }
         guard let slot = state.room(room, by: command.author) else {
             return state.refusalOfRoom(by: command.author) ?? .limitReached
@@ -50,8 +52,8 @@ struct StreamWrite {
             state.expire(slot)
         }
         let verdict = exists ? stream.verdict(on: command, next: next) : .applied
-        if let refusal = producerRefusal(state, slot, isClosed: verdict == .closed) { return refusal }
-        guard verdict == .applied else { return receipt(verdict, state) }
+        if let refusal = producerRefusal(&state, slot, isClosed: verdict == .closed) { return refusal }
+        guard verdict == .applied else { return receipt(verdict, &state) }
         guard !hasNewKey(among: state.rooms[slot].producers) || state.admitsKeys(of: command.author.user, in: room)
         else {
             return .idempotencyFull
@@ -69,29 +71,22 @@ struct StreamWrite {
         if !exists || command.closes || command.action == .delete {
             changes.append(.streamed(room, epoch: state.rooms[slot].epoch, nil))
         }
-        return receipt(.applied, state, command.producer?.sequence ?? 0)
-    }
-
-    private func imitationRefusal(_ state: borrowing PartitionState) -> PublishOutcome? {
-        for body in command.messages {
-            if let refusal = state.refusal(ofImitation: body, in: room) { return refusal }
-        }
-        return nil
+        return receipt(.applied, &state, command.producer?.sequence ?? 0)
     }
 
     /// Returns nil if the command has no producer, or is the next one of its producer.
-    private func producerRefusal(_ state: PartitionState, _ slot: Int, isClosed: Bool) -> PublishOutcome? {
+    private func producerRefusal(_ state: inout PartitionState, _ slot: Int, isClosed: Bool) -> PublishOutcome? {
         guard let stamp = command.producer else { return nil }
         let producers = state.rooms[slot].producers
         let user = command.author.user
         switch producers.verdict(producer: stamp, key: [], of: user, epoch: 0, limits: state.limits) {
         case .duplicate, .duplicateUnknownOffset:
-            return receipt(.unchanged, state, producers.lastSequence(ofProducer: stamp.id, of: user))
-        case .fenced(let generation): return receipt(.fenced, state, generation)
+            return receipt(.unchanged, &state, producers.lastSequence(ofProducer: stamp.id, of: user))
+        case .fenced(let generation): return receipt(.fenced, &state, generation)
         case _ where isClosed: return nil
-        case .sequenceGap(expected: 0): return receipt(.generationWithoutStart, state)
-        case .sequenceGap(let expected): return receipt(.sequenceGap, state, expected)
-        case .unknownProducer: return receipt(.sequenceGap, state, 0)
+        case .sequenceGap(expected: 0): return receipt(.generationWithoutStart, &state)
+        case .sequenceGap(let expected): return receipt(.sequenceGap, &state, expected)
+        case .unknownProducer: return receipt(.sequenceGap, &state, 0)
         case let other: return other
         }
     }
@@ -132,9 +127,8 @@ struct StreamWrite {
         if due < state.expiries.key(of: slot) ?? .max { state.expiries.set(slot, to: due) }
     }
 
-    // Inlined, it makes its caller copy the state.
-    @inline(never)
-    private func receipt(_ verdict: StreamReceipt.Verdict, _ state: PartitionState, _ number: UInt64 = 0)
+    /// Changes nothing. Without `inout`, the compiler copies the whole state for the call.
+    private func receipt(_ verdict: StreamReceipt.Verdict, _ state: inout PartitionState, _ number: UInt64 = 0)
         -> PublishOutcome
     {
         let head = state.head(of: room)
