@@ -291,9 +291,12 @@ class Owner {
     ///
     /// This is group commit at the level of the log: while enough entries are in flight, commands gather for the next
     /// one. A busy partition therefore writes a few large entries, and an idle one writes each command immediately.
-    final func propose() {
-        guard hasOpenEntry || !queued.isEmpty, !context.hold.isActive, !isPaused, handover?.stopsProposals != true
-        else { return }
+    @inline(__always)
+    final func propose() { if hasOpenEntry || !queued.isEmpty { proposeGathered() } }
+
+    @inline(never)
+    private final func proposeGathered() {
+        guard !context.hold.isActive, !isPaused, handover?.stopsProposals != true else { return }
         // A configuration left from a former term is outdated: the partition may have become a copy since.
         if !isServing, term != replica.raft.term { return queued.removeAll() }
         if queued.isEmpty, entriesInFlight >= context.settings.entriesInFlight { return }

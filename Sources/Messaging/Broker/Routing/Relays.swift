@@ -42,6 +42,7 @@ final class Relays {
     }
 
     /// Gives a hub's request to the relay of its partition.
+    @inline(__always)
     func receive(_ request: consuming RoomRequest) {
         switch consume request {
         case .publish(let hub, let token, let partition, let command, let deadline, let isCounted):
