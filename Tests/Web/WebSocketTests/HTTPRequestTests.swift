@@ -251,6 +251,18 @@ struct HTTPRequestTests {
         #expect(try head("/").queryValue("a") == nil)
     }
 
+    @Test("a query is split at each ampersand and at the first equals sign, and empty parts are skipped")
+    func queryParameters() {
+        let parameters = QueryParameters(ascii("&a=1=2&&b&=c&d=&")[...]).map { [Array($0.name), Array($0.value)] }
+        #expect(parameters == [["a", "1=2"], ["b", ""], ["", "c"], ["d", ""]].map { $0.map { ascii($0) } })
+    }
+
+    @Test("a plus is a space only in a query", arguments: [(true, "a b c d"), (false, "a+b c+d")])
+    func plus(isQuery: Bool, decoded: String) throws {
+        let text = ascii("/a+b%20c+d").dropFirst()
+        #expect(Array(try PercentDecoding.decode(text, plusIsSpace: isQuery)) == ascii(decoded))
+    }
+
     @Test("keep-alive and expectations")
     func connectionHandling() throws {
         #expect(try parse(get("Connection: Close"))?.isKeepAlive == false)
