@@ -45,7 +45,7 @@ extension Harness {
     private static func openLog(on disk: SimulatedDisk) throws -> (store: LogStore<SimulatedDisk>, recovery: Recovery) {
         var settings = LogSettings()
         settings.walFileSize = 16 << 10
-        settings.walPlainFactor = 4
+        settings.walPlainFactor = 32
         return try LogStore.open(disk: disk, directory: "data", settings: settings, seed: 1)
     }
 
