@@ -259,7 +259,7 @@ if fuzzes {
 }
 targets["Tests/Support"] = [
     .target(name: "CTestLimits"),
-    shell("TestKit", ["CTestLimits", "Locks"]),
+    shell("TestKit", ["CPosixShims", "CTestLimits", "Locks"]),
     // It has no tests. As a library, its `@testable` imports would break `swift build -c release`.
     suite("ServerKit", ["Backup", "Node", "TestKit"]),
 ]

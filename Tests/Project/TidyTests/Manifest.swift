@@ -31,20 +31,19 @@ struct Manifest: Decodable {
     init(with variables: [String: String]) throws {
         // SwiftPM keeps a lock for each path, so always use the same path.
         let scratch = Repository.root.appending(path: ".build/dump")
-        let swift = Process()
-        swift.executableURL = URL(filePath: "/usr/bin/env")
-        swift.arguments = [
-            "swift", "package", "--ignore-lock", "--package-path", Checkout.root, "--scratch-path", scratch.path(),
-            "dump-package",
-        ]
-        swift.environment = ProcessInfo.processInfo.environment.filter { !$0.key.hasPrefix("VENCEJO_") }
-            .merging(variables) { $1 }
         let output = Pipe()
-        swift.standardOutput = output
-        swift.standardError = FileHandle.nullDevice
-        try swift.run()
+        let swift = try SpawnedProgram(
+            [
+                "swift", "package", "--ignore-lock", "--package-path", Checkout.root, "--scratch-path", scratch.path(),
+                "dump-package",
+            ],
+            environment: ProcessInfo.processInfo.environment.filter { !$0.key.hasPrefix("VENCEJO_") }
+                .merging(variables) { $1 },
+            streams: [STDOUT_FILENO: output.fileHandleForWriting.fileDescriptor]
+        )
+        try output.fileHandleForWriting.close()
         let data = output.fileHandleForReading.readDataToEndOfFile()
-        swift.waitUntilExit()
+        swift.wait()
         self = try JSONDecoder().decode(Manifest.self, from: data)
     }
 

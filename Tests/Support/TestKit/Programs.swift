@@ -10,13 +10,7 @@ package func runProgram(_ executable: String, _ arguments: [String], in director
     let file = URL(filePath: try scratch.write("", to: "output"))
     let output = try FileHandle(forWritingTo: file)
     defer { try? output.close() }
-    let process = Process()
-    process.executableURL = URL(filePath: executable)
-    process.arguments = arguments
-    if let directory { process.currentDirectoryURL = URL(filePath: directory) }
-    process.standardOutput = output
-    process.standardError = output
-    try process.run()
-    process.waitUntilExit()
-    return (process.terminationStatus, String(decoding: try Data(contentsOf: file), as: UTF8.self))
+    let streams = [STDOUT_FILENO: output.fileDescriptor, STDERR_FILENO: output.fileDescriptor]
+    let status = try SpawnedProgram([executable] + arguments, in: directory, streams: streams).wait()
+    return (status, String(decoding: try Data(contentsOf: file), as: UTF8.self))
 }

@@ -20,7 +20,7 @@ public final class RedisProcess: Sendable {
     private let program: [String]
     /// The readiness check: a command, and a string that its reply must contain.
     private let question: (command: [String], answer: String)
-    private let running = Lock<Process?>(nil)
+    private let running = Lock<SpawnedProgram?>(nil)
 
     /// The path of redis-server, or nil if it is not installed.
     public static let executable = ["/usr/bin/redis-server", "/usr/local/bin/redis-server"].first {
@@ -73,20 +73,17 @@ public final class RedisProcess: Sendable {
     }
 
     private func launch() throws {
-        let process = Process()
         // The shell kills the server when its stdin closes, which also happens if this process exits.
-        process.executableURL = URL(fileURLWithPath: "/bin/sh")
         let script = #""$@" >log 2>&1 & pid=$!; trap 'kill -9 $pid' TERM; cat; kill -9 $pid; wait $pid"#
-        process.arguments = ["-c", script, "redis"] + program
-        process.currentDirectoryURL = URL(fileURLWithPath: directory)
         let input = Pipe()
-        process.standardInput = input
-        process.standardOutput = FileHandle.nullDevice
-        // Suppresses the shell's "Killed" message.
-        process.standardError = FileHandle.nullDevice
-        // A node would mistake the tests' environment variables for settings.
-        process.environment = ProcessInfo.processInfo.environment.filter { !$0.key.hasPrefix("VENCEJO_") }
-        try process.run()
+        let process = try SpawnedProgram(
+            ["/bin/sh", "-c", script, "redis"] + program,
+            in: directory,
+            // A node would mistake the tests' environment variables for settings.
+            environment: ProcessInfo.processInfo.environment.filter { !$0.key.hasPrefix("VENCEJO_") },
+            streams: [STDIN_FILENO: input.fileHandleForReading.fileDescriptor]
+        )
+        try input.fileHandleForReading.close()
         running.withLock { $0 = process }
         inputs.withLock { $0 = input }
     }
@@ -111,7 +108,7 @@ public final class RedisProcess: Sendable {
 
     /// Simulates a crash with SIGKILL, and waits for the process to exit.
     public func kill() {
-        let process = running.withLock { process -> Process? in
+        let process = running.withLock { process -> SpawnedProgram? in
             defer { process = nil }
             return process
         }
@@ -119,7 +116,7 @@ public final class RedisProcess: Sendable {
             try? pipe?.fileHandleForWriting.close()
             pipe = nil
         }
-        process?.waitUntilExit()
+        process?.wait()
     }
 
     /// Kills the server and deletes its files.
