@@ -52,7 +52,7 @@ class Laptop(Starter):
         return command
 
     def shell(self, commands, check=True):
-        return self.run("bash", "-ec", f"cd project\n{commands}", check=check)
+        return self.run("bash", "-ec", f"cd project\n{commands}", check=check, timeout=INSTALLING)
 
     def terminal(self, commands):
         """Runs commands that go on until Ctrl-C."""

@@ -127,10 +127,10 @@ class Starter(ExitStack):
         threading.Thread(target=server.serve_forever, args=[0.05], daemon=True).start()
         self.callback(server.shutdown)
 
-    def run(self, *command: str | Path, check: bool = True) -> str:
+    def run(self, *command: str | Path, check: bool = True, timeout: float = 90) -> str:
         """Returns the command's output, followed by its errors."""
         done = subprocess.run(
-            command, cwd=self.folder, env=self.environment, capture_output=True, text=True, timeout=90, check=False
+            command, cwd=self.folder, env=self.environment, capture_output=True, text=True, timeout=timeout, check=False
         )
         assert done.returncode == 0 or not check, f"{command}:\n{done.stdout}{done.stderr}"
         return done.stdout + done.stderr
