@@ -12,7 +12,7 @@ extension Harness {
         // Only large records are compressed.
         try [10, RecordEncoder.shortestPacked / 2].map { size in
             let disk = SimulatedDisk()
-            let store = try openLog(on: disk).store
+            let store = try openLog(on: disk, fileSize: 256 << 10).store
             // The second term overwrites a part of the first.
             for (group, term, first) in [(1, 1, 1), (2, 1, 1), (1, 2, 2)] as [(UInt32, Term, LogIndex)] {
                 let entries = (first...3).map { Entry(term: term, index: $0, data: Array(repeating: 7, count: size)) }
@@ -42,10 +42,12 @@ extension Harness {
 
     private static let walPath = "data/wal/0000000000000001.wal"
 
-    private static func openLog(on disk: SimulatedDisk) throws -> (store: LogStore<SimulatedDisk>, recovery: Recovery) {
+    private static func openLog(on disk: SimulatedDisk, fileSize: Int = 16 << 10) throws -> (
+        store: LogStore<SimulatedDisk>, recovery: Recovery
+    ) {
         var settings = LogSettings()
-        settings.walFileSize = 16 << 10
-        settings.walPlainFactor = 32
+        settings.walFileSize = fileSize
+        settings.walPlainFactor = 4
         return try LogStore.open(disk: disk, directory: "data", settings: settings, seed: 1)
     }
 
