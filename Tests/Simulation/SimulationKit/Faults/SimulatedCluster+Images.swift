@@ -15,6 +15,7 @@ struct DiskImage {
     let life: UInt32
     let written: UInt64
     let members: [NodeID]
+    let level: UInt16
 }
 
 /// Disk rollbacks: a node loses everything that it acknowledged after its image was taken.
@@ -29,7 +30,8 @@ extension SimulatedCluster {
             watermarks: node.savedWatermarks,
             life: node.life,
             written: store.progress.written,
-            members: node.brokers[0].control.members.map(\.id)
+            members: node.brokers[0].control.members.map(\.id),
+            level: node.agreedLevel
         )
     }
 
@@ -56,6 +58,8 @@ extension SimulatedCluster {
             node.image = nil
             return false
         }
+        // Without term checks, the manual has the operator stop a paused node first.
+        if image.level < FeatureLevel.termChecks, nodes.contains(where: { $0 !== node && $0.isPaused }) { return false }
         // A node that has not noticed its rollback yet depends on the watermarks that all its peers store.
         guard !nodes.contains(where: \.isUnaware), let control = latestControl, let table = control.placement,
             let genesis = control.genesis
