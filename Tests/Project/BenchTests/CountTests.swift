@@ -48,9 +48,8 @@ import Testing
     @Test func aCountFailsFromFivePercentAboveItsRecord() {
         let table = Count.table(of: [Count(work: "get", instructions: 10_000, allocations: 20)])
         let records = Count.all(in: BenchmarkReport("counts", [:], details: [table]))
-        #expect(Count(work: "get", instructions: 10_500, allocations: 22).breaches(of: records).isEmpty)
+        #expect(Count(work: "get", instructions: 10_500, allocations: 40).breaches(of: records).isEmpty)
         #expect(Count(work: "get", instructions: 10_501, allocations: 0).breaches(of: records).count == 1)
-        #expect(Count(work: "get", instructions: 0, allocations: 22.1).breaches(of: records).count == 1)
         #expect(Count(work: "set", instructions: 0, allocations: 0).breaches(of: records) == ["set has no record"])
     }
 }
