@@ -274,7 +274,8 @@ def restarted_identity_in_partitions(shop: Shop) -> None:
     shop.refuse_deletes()
     shop.sql(insert)
     shop.await_messages("orders", [1])
-    shop.sql(f"DROP FUNCTION refuse CASCADE; {insert}")
+    # Lock the table before its partition, as the reader's DELETE does. CASCADE would start at the partition.
+    shop.sql(f"LOCK vencejo_outbox; DROP FUNCTION refuse CASCADE; {insert}")
     shop.await_messages("orders", [1, 1])
 
 
