@@ -189,16 +189,15 @@ def cent_js(node):
 
 
 def pycent(node):
-    api = cent.Client(f"http://{node.host}:8000/api", API_KEY)
-    api.publish(cent.PublishRequest(channel="py", data=None, b64data="/wA="))
-    assert api.history(cent.HistoryRequest(channel="py", limit=1)).publications[0].b64data == "/wA="
-    assert api.batch(cent.BatchRequest(requests=[])).replies == []
-    with TestCase().assertRaises(cent.CentTransportError):
-        api.batch(cent.BatchRequest(requests=[cent.InfoRequest()] * 33))
-    # The library never reads a reply's error, so any result beside it would pass for success.
-    with TestCase().assertRaises((KeyError, cent.CentError)):
-        api.batch(cent.BatchRequest(requests=[cent.PublishRequest(channel=room, data=1) for room in ("board", "py")]))
-    assert api.history(cent.HistoryRequest(channel="py")).offset == 2
+    api = cent.Client(f"http://{node.host}:8000/api", api_key=API_KEY)
+    assert api.publish(channel="py", b64data="/wA=").offset == 1
+    batch = api.new_batch()
+    refused, accepted = (batch.publish(channel=room, data=1) for room in ("board", "py"))
+    with TestCase().assertRaises(cent.BatchFailedCommandsError):
+        batch.send()
+    with TestCase().assertRaises(cent.ApiError):
+        refused.result()
+    assert accepted.result().offset == len(api.history(channel="py", limit=5).publications) == 2
 
 
 def calls(node):

@@ -7,25 +7,28 @@ import sys
 
 import cent
 
-backend = cent.Client(f"http://{sys.argv[1]}/api", sys.argv[2])
+backend = cent.Client(f"http://{sys.argv[1]}/api", api_key=sys.argv[2])
 rooms = [f"room:{number}" for number in range(20)]
 
 for _ in range(2):
-    sent = backend.broadcast(cent.BroadcastRequest(channels=rooms, data={"n": 1}, idempotency_key="once"))
-    assert [response.result.offset for response in sent.responses] == [1] * 20, sent
+    sent = backend.broadcast(channels=rooms, data={"n": 1}, idempotency_key="once")
+    assert [each.result.offset for each in sent.channels] == [1] * 20, sent
 
-room = rooms[0]
-publishes = [cent.PublishRequest(channel=room, data={"n": n}, tags={"t": "v"}) for n in range(2, 6)]
-replies = backend.batch(cent.BatchRequest(requests=publishes + [cent.HistoryRequest(channel=room, limit=-1)])).replies
+room, batch = rooms[0], backend.new_batch()
+calls = [batch.publish(channel=room, data={"n": n}, tags={"t": "v"}) for n in range(2, 6)]
+calls.append(batch.history(channel=room, limit=-1))
+batch.send()
+replies = [call.result() for call in calls]
 assert [reply.offset for reply in replies] == [2, 3, 4, 5, 5], replies
 assert [publication.data["n"] for publication in replies[-1].publications] == [1, 2, 3, 4, 5], replies
 
-heads = [cent.HistoryRequest(channel=name) for name in rooms]
-replies = backend.batch(cent.BatchRequest(requests=heads, parallel=True)).replies
-assert [reply.offset for reply in replies] == [5] + [1] * 19, replies
+batch = backend.new_batch(parallel=True)
+heads = [batch.history(channel=name) for name in rooms]
+batch.send()
+assert [head.result().offset for head in heads] == [5] + [1] * 19, heads
 
-since = cent.StreamPosition(offset=2, epoch=replies[0].epoch)
-page = backend.history(cent.HistoryRequest(channel=room, since=since, limit=2))
-assert [(publication.offset, publication.tags) for publication in page.publications] == [(3, {"t": "v"}), (4, {"t": "v"})]
-page = backend.history(cent.HistoryRequest(channel=room, limit=2, reverse=True))
+page = backend.history(channel=room, since=replies[0].position(), limit=2)
+assert [(each.offset, each.tags) for each in page.publications] == [(3, {"t": "v"}), (4, {"t": "v"})]
+page = backend.history(channel=room, limit=2, reverse=True)
 assert [publication.offset for publication in page.publications] == [5, 4], page
+assert [each.offset for each in backend.history_all(channel=room, limit=2)] == [1, 2, 3, 4, 5]

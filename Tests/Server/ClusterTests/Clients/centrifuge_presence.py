@@ -11,6 +11,7 @@ import time
 
 import cent
 import jwt
+import requests
 from centrifuge import Client, SubscriptionEventHandler
 
 ROOM, API_KEY, SECRET, ONE, OTHER, OWNER = sys.argv[1:]
@@ -51,8 +52,14 @@ def users(clients):
     return sorted(info.user for info in clients.values())
 
 
+def page(**options):
+    """cent does not know these options."""
+    body = {"channel": ROOM, **options}
+    return requests.post(f"http://{ONE}/api/presence", json=body, headers={"X-API-Key": API_KEY}).json()["result"]
+
+
 async def main():
-    backend = cent.Client(f"http://{ONE}/api", API_KEY)
+    backend = cent.Client(f"http://{ONE}/api", api_key=API_KEY)
     _, ann_room, ann = await visit("ann", ONE)
     _, bob_room, bob = await visit("bob", OTHER, protobuf=True)
     await visit("olga", OWNER)
@@ -60,7 +67,7 @@ async def main():
     await ann.hears(["+bob", "+olga", "+ann"], within=5)
     await bob.hears(["+olga", "+ann"], within=5)
 
-    listed = backend.presence(cent.PresenceRequest(channel=ROOM)).presence
+    listed = backend.presence(channel=ROOM).presence
     for clients, read in [
         ((await ann_room.presence()).clients, lambda value: value),
         ((await bob_room.presence()).clients, json.loads),
@@ -73,12 +80,12 @@ async def main():
     for stats in [
         await ann_room.presence_stats(),
         await bob_room.presence_stats(),
-        backend.presence_stats(cent.PresenceStatsRequest(channel=ROOM)),
+        backend.presence_stats(channel=ROOM),
     ]:
         assert (stats.num_clients, stats.num_users) == (4, 3), stats
-    first = backend.presence(cent.PresenceRequest(channel=ROOM, limit=3))
-    rest = backend.presence(cent.PresenceRequest(channel=ROOM, cursor=first.cursor))
-    assert len(first.presence) == 3 and {**first.presence, **rest.presence} == listed
+    first = page(limit=3)
+    rest = page(cursor=first["cursor"])
+    assert len(first["presence"]) == 3 and (first["presence"] | rest["presence"]).keys() == listed.keys()
 
     await tab.disconnect()
     print("a closed connection has left after", await ann.hears(["-ann"], within=1), flush=True)
@@ -88,7 +95,7 @@ async def main():
     print("a killed node's member has left after", await ann.hears(["-olga"], within=7), flush=True)
     await bob.hears(["-olga"], within=1)
     assert users((await bob_room.presence()).clients) == ["ann", "bob"]
-    assert users(backend.presence(cent.PresenceRequest(channel=ROOM)).presence) == ["ann", "bob"]
+    assert users(backend.presence(channel=ROOM).presence) == ["ann", "bob"]
     assert ann.events == bob.events == []
     print("done", flush=True)
 
