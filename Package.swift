@@ -150,12 +150,12 @@ targets["Sources/Messaging"] = [
     pure("Broker", ["BackupFormat", "Hubs", "JSON", "PeerProtocol"]),
 ]
 targets["Sources/Web"] = [
-    pure("Access", ["Rooms"]),
+    pure("Access", ["ClientProtocol", "Rooms"]),
     pure("ClientProtocol", ["JSON"]),
     shell("HTTPClient", ["CCurl", "EventLoops", "HTTP"]),
     pure("WebSocket", ["CZLib", "HTTP"]),
-    pure("Sessions", ["Access", "ClientProtocol", "FanOut", "Hubs", "PostgresOutbox", "Tracing", "WebSocket"]),
-    shell("Tokens", ["Access", "ClientProtocol", "Locks", "SystemOpenSSL"]),
+    pure("Sessions", ["Access", "FanOut", "Hubs", "PostgresOutbox", "Tracing", "WebSocket"]),
+    shell("Tokens", ["Access", "Locks", "SystemOpenSSL"]),
     shell("VencejoClient", ["Channels", "ClientProtocol", "WebSocket"]),
     shell("Gateway", ["HTTPClient", "Sessions", "Tokens"]),
 ]

@@ -43,7 +43,12 @@ paths:
                 delay_ms: {type: integer, description: Publishes after this many milliseconds., minimum: 0}
                 schedule_id: {type: string, description: 'Identifies a scheduled message, replacing any with the same
                     id.', maxLength: 255}
-                skip_history: {type: boolean, description: Only for best-effort rooms.}
+                user: {type: string, description: Publishes in this user's name.}
+                info: {description: 'With user: what readers see as conn_info.'}
+                exclude_client: {type: string, description: The id of a connection that does not get the message.}
+                skip_history: {type: boolean, description: Delivers the message without storing it.}
+                version: {type: integer, description: The message is dropped unless this has risen., minimum: 0}
+                version_epoch: {type: string, description: Versions of different epochs are not compared.}
                 delta: {type: boolean, description: Ignored.}
       responses:
         '200':
@@ -94,7 +99,12 @@ paths:
                 delay_ms: {type: integer, description: Publishes after this many milliseconds., minimum: 0}
                 schedule_id: {type: string, description: 'Identifies a scheduled message, replacing any with the same
                     id.', maxLength: 255}
-                skip_history: {type: boolean, description: Only for best-effort rooms.}
+                user: {type: string, description: Publishes in this user's name.}
+                info: {description: 'With user: what readers see as conn_info.'}
+                exclude_client: {type: string, description: The id of a connection that does not get the message.}
+                skip_history: {type: boolean, description: Delivers the message without storing it.}
+                version: {type: integer, description: The message is dropped unless this has risen., minimum: 0}
+                version_epoch: {type: string, description: Versions of different epochs are not compared.}
                 delta: {type: boolean, description: Ignored.}
       responses:
         '200':
@@ -346,6 +356,88 @@ paths:
                     type: object
                     properties:
                       removed: {type: integer, minimum: 0}
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
+  /api/unread:
+    post:
+      operationId: unread
+      summary: Counts what a user has not read, in named rooms or in all rooms under a prefix.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [user]
+              additionalProperties: false
+              properties:
+                user: {type: string}
+                channels:
+                  type: array
+                  items: {$ref: '#/components/schemas/Room'}
+                  maxItems: 1000
+                prefix: {type: string, description: 'The beginning of the names, instead of channels.'}
+                cursor: {type: string, description: From the previous page of a prefix.}
+                tf: {description: Counts only the messages that pass this filter.}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  result:
+                    type: object
+                    properties:
+                      channels:
+                        type: array
+                        items:
+                          type: object
+                          required: [channel]
+                          properties:
+                            channel: {$ref: '#/components/schemas/Room'}
+                            epoch: {type: string}
+                            offset: {type: integer, description: That of the room's last publication., minimum: 0}
+                            marker: {type: integer, description: The offset up to which the user has read., minimum: 0}
+                            unread: {type: integer, minimum: 0}
+                            capped: {type: boolean, description: There may be more unread messages.}
+                            num_clients: {type: integer, minimum: 0}
+                            num_users: {type: integer, minimum: 0}
+                            error: {$ref: '#/components/schemas/Error'}
+                      cursor: {type: string, description: Present if more rooms follow.}
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
+  /api/mark_read:
+    post:
+      operationId: mark_read
+      summary: Moves a user's read marker forward.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [user, channel]
+              additionalProperties: false
+              properties:
+                user: {type: string}
+                channel: {$ref: '#/components/schemas/Room'}
+                offset: {type: integer, description: By default the room's last offset., minimum: 0}
+                epoch: {type: string, description: Refuses the call if the room has another epoch.}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  result:
+                    type: object
+                    properties:
+                      epoch: {type: string}
+                      marker: {type: integer, minimum: 0}
                   error: {$ref: '#/components/schemas/Error'}
         default: {$ref: '#/components/responses/Refusal'}
   /api/presence:
@@ -603,6 +695,39 @@ paths:
                 type: object
                 properties:
                   result: {$ref: '#/components/schemas/Counted'}
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
+  /api/revoke:
+    post:
+      operationId: revoke
+      summary: Disconnects a user, and refuses the tokens that were issued to her so far.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [user]
+              additionalProperties: false
+              properties:
+                user: {type: string}
+                for: {type: string, description: 'How long the revocation lasts, such as 1h. By default forever.'}
+                undo: {type: boolean, description: Lifts the revocation.}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  result:
+                    type: object
+                    properties:
+                      unreached:
+                        type: array
+                        items: {type: string}
+                        description: Nodes that have not confirmed it yet.
                   error: {$ref: '#/components/schemas/Error'}
         default: {$ref: '#/components/responses/Refusal'}
   /api/connections:

@@ -101,4 +101,6 @@ package enum FeatureLevel {
     @inlinable package static var anyRDBVersion: UInt16 { 7 }
     /// A relay can ask for the last messages of a room without knowing its head.
     @inlinable package static var lastMessages: UInt16 { 7 }
+    /// Rooms keep read markers, web clients subscribe to prefixes, leaves can wait, and a publish can have a version.
+    @inlinable package static var manyRooms: UInt16 { 7 }
 }

@@ -197,7 +197,7 @@ package final class Broker {
     /// - Parameter lateness: how long the shard's own work has delayed this tick.
     package func tick(lateness: Interval = .zero) {
         driver.tickRaft()
-        hub.supportsPlainChannels = featureLevel >= FeatureLevel.plainChannels
+        hub.featureLevel = featureLevel
         hub.knowsCluster = context.knowsCluster
         controlCatchUp.tick()
         context.tickRoomInvalidator()

@@ -100,7 +100,7 @@ final class ShardContext {
         isForming = settings.lastAgreed == nil
         awaitsLevel = settings.isEstablished && settings.agreedFeatureLevel < settings.wantedFeatureLevel
         hub.hasCluster = true
-        hub.supportsPlainChannels = settings.agreedFeatureLevel >= FeatureLevel.plainChannels
+        hub.featureLevel = settings.agreedFeatureLevel
         random = Xoshiro256(seed: settings.seed)
         run = settings.run ?? RunID(SplitMix64.mix(settings.seed))
         deliveries = ShardCount(partOf: settings.nodeDeliveries)

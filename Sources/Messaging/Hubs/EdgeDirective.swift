@@ -51,6 +51,7 @@ package enum EdgeDirective: Sendable {
     /// member.
     case roster(UInt64, [PresenceEvent])
     case presenceAnswered(RequestToken, Result<PresencePage, PresenceError>)
+    indirect case prefix(PrefixEvent)
 
     // For the RESP server.
     /// The result of a batch of Redis commands.

@@ -52,10 +52,11 @@ package final class Hub {
 
     private let context: HubContext
     private let registry: SessionRegistry
-    private let router: RequestRouter
+    let router: RequestRouter
     private let presence: HubPresence
     private let counts: SubscriberCounts
     private let patterns: PatternSubscriptions
+    private let prefixes: PatternSubscriptions
     private let channelQueries: ChannelQueries
     private let pages: PageRequests
     private let historyQueries: HistoryQueries
@@ -79,6 +80,7 @@ package final class Hub {
         presence = HubPresence(context: context, registry: registry, router: router)
         counts = SubscriberCounts(context: context, registry: registry, router: router)
         patterns = PatternSubscriptions(context: context, router: router)
+        prefixes = PatternSubscriptions(context: context, router: router, arePrefixes: true)
         channelQueries = ChannelQueries(context: context, router: router)
         pages = PageRequests(context: context, router: router, budget: budget)
         historyQueries = HistoryQueries(context: context, router: router)
@@ -152,10 +154,9 @@ package final class Hub {
         set { context.hasCluster = newValue }
     }
 
-    /// Whether the cluster's feature level allows plain channels.
-    package var supportsPlainChannels: Bool {
-        get { context.supportsPlainChannels }
-        set { context.supportsPlainChannels = newValue }
+    package var featureLevel: UInt16 {
+        get { context.featureLevel }
+        set { context.featureLevel = newValue }
     }
 
     package var keyedRooms: KeyedRooms {
@@ -203,6 +204,7 @@ package final class Hub {
         counts.flush()
         context.renewals.expire(at: context.now)
         patterns.finishOverdue()
+        prefixes.finishOverdue()
         starts.retryUnstoredCursors()
         router.expireHeldRequests()
         stranded.tick()
@@ -260,7 +262,10 @@ package final class Hub {
         case .outage(let lost, let found): stranded.note(lost: lost, found: found)
         case .standing(let partition, let isServed): starts.note(partition, isServed: isServed)
         case .counted(let token):
-            if subscribes.startCounted(number: token) { queue.proceed() } else { patterns.confirm(token) }
+            if subscribes.startCounted(number: token) { return queue.proceed() }
+            patterns.confirm(token)
+            prefixes.confirm(token)
+        case .prefix(let event): context.emit(.prefix(event))
         case .cursorsSaved(let token): acknowledgements.noteSaved(token)
         case .channelReply(let token, let partition, let result):
             if !pages.receive(result, number: token) { channelQueries.receive(result, from: partition, number: token) }
@@ -471,6 +476,15 @@ package final class Hub {
         send(command, to: room, token)
     }
 
+    /// The same for a command with more options. A best-effort room ignores them, and so does `skipsHistory`, which
+    /// passes the message on without storing it.
+    package func publish(_ token: RequestToken, _ command: consuming PublishCommand, skipsHistory: Bool) {
+        observer?.willPublish(command.body, to: command.room, token, isAnswered: true)
+        command.body = policy(for: command.room).addingTimeToLive(to: command.body)
+        guard stores(command.room), !skipsHistory else { return announce(token, command.room, command.body) }
+        send(command.encoded(), to: command.room, token)
+    }
+
     /// Publishes a best-effort message.
     private func announce(_ token: RequestToken, _ room: RoomName, _ body: ArraySlice<UInt8>) {
         if let writeRefusal { return context.emit(.published(token, .failure(writeRefusal))) }
@@ -560,7 +574,7 @@ package final class Hub {
         switch operation {
         // The room may have been stored when the message was scheduled.
         case .cancel: break
-        case .advanceErasures, .refuse: break
+        case .advanceErasures, .refuse, .markRead: break
         case .erase(let room, let scope, let epoch):
             // Live subscribers of an editable room expect to be told. Those of other rooms expect no changes.
             guard case .messages(let offsets) = scope, policy(for: room).edits != nil else { break }
@@ -665,32 +679,18 @@ package final class Hub {
     package func unsubscribePattern(_ pattern: Glob) { patterns.unsubscribe(from: pattern) }
 
     /// Sends the changed patterns to every owner. This happens at most once per turn, however many changes there were.
-    package func flushPatterns() { patterns.flush() }
+    package func flushPatterns() {
+        patterns.flush()
+        prefixes.flush()
+    }
+
+    /// Answered by `PrefixEvent.subscribed`. Returns false at the limit on distinct prefixes.
+    package func subscribePrefix(_ prefix: RoomName) -> Bool {
+        prefixes.subscribe(.nobody, to: Glob(Array(prefix.bytes)))
+    }
+
+    package func unsubscribePrefix(_ prefix: RoomName) { prefixes.unsubscribe(from: Glob(Array(prefix.bytes))) }
 
     /// Answered by `.channels`.
     package func channels(_ token: RequestToken, query: ChannelQuery) { channelQueries.start(query, for: token) }
-
-    // MARK: Takeover
-
-    /// A hub starts with `.cluster`. To start with another route, set it before opening the first session.
-    package func follow(_ route: RoomRoute) { router.switchRoute(to: route) }
-
-    /// Returns what has to go to Redis or to the takeover, or nil if there is nothing.
-    package func collectTakeoverWork() -> TakeoverWork? { router.takeWork() }
-
-    /// Like `receive`, for a message from Redis during a takeover.
-    package func receiveFromRedis(_ message: HubMessage) {
-        switch message {
-        case .registered(let room, _, _, _), .publications(let room, _, _), .resumed(let room, _, _),
-            .roomReset(let room, _):
-            // A session must not see a stored message that reaches Redis after the final copy pass.
-            if router.route == .redis || !stores(room) { receive(message) }
-        default: receive(message)
-        }
-    }
-
-    /// Sends an encoded `RoomPart` to the cluster, whatever the route.
-    package func store(part: [UInt8], of room: RoomName, number: UInt64) {
-        router.store(part: part, of: room, number: number)
-    }
 }

@@ -10,7 +10,8 @@ final class HubContext {
     var directives: [EdgeDirective] = []
     /// See `Hub.hasCluster`.
     var hasCluster = false
-    var supportsPlainChannels = false
+    /// That of the cluster.
+    var featureLevel = FeatureLevel.initial
     /// See `Hub.memory`.
     var memory = MemoryPressure.normal
     /// See `Hub.writeRefusal`.

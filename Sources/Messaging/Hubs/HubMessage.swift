@@ -13,6 +13,7 @@ package enum HubMessage: Sendable {
     case publications(RoomName, epoch: UInt64, [Publication])
     /// Messages of a room that matches one of this hub's patterns.
     case patternPublications(RoomName, [Publication])
+    indirect case prefix(PrefixEvent)
     indirect case fetched(token: UInt64, RoomName, Result<FetchReply, RequestError>)
     /// The room was registered with an owner again. It continues at `next`, and earlier messages that were not
     /// delivered are lost.

@@ -64,7 +64,7 @@ final class RequestRouter {
     }
 
     /// Whether Redis clients can use plain channels. Until they can, their messages are stored.
-    var hasPlainChannels: Bool { context.supportsPlainChannels && takeover == nil }
+    var hasPlainChannels: Bool { context.featureLevel >= FeatureLevel.plainChannels && takeover == nil }
 
     func mayBePlainChannel(_ room: RoomName) -> Bool {
         hasPlainChannels && context.settings.namespaces.redisPublishing(in: room) == .offer

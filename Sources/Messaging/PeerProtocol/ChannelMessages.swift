@@ -26,6 +26,9 @@ package struct PatternChanges: Equatable, Sendable {
         self.version = version
         self.counts = counts
     }
+
+    /// It needs the encoding of feature level 7, which has its own tag.
+    var hasPrefixes: Bool { counts.contains(where: \.isPrefix) }
 }
 
 extension ByteWriter {
@@ -37,11 +40,12 @@ extension ByteWriter {
         }
     }
 
-    mutating func write(_ counts: [PatternCount]) {
+    mutating func write(_ counts: [PatternCount], withPrefixes: Bool = false) {
         writeVarint(UInt64(counts.count))
         for row in counts {
             writeBytes(row.pattern.pattern)
             writeVarint(UInt64(row.count))
+            if withPrefixes { write(UInt8(row.isPrefix ? 1 : 0)) }
         }
     }
 
@@ -62,6 +66,9 @@ extension ByteWriter {
             writeVarint(UInt64(limit))
         case .table(let query):
             write(UInt8(5))
+            query.encode(into: &self)
+        case .unread(let query):
+            write(UInt8(6))
             query.encode(into: &self)
         }
     }
@@ -90,6 +97,9 @@ extension ByteWriter {
         case .table(let page):
             write(UInt8(4))
             page.encode(into: &self)
+        case .unread(let page):
+            write(UInt8(5))
+            page.encode(into: &self)
         }
     }
 
@@ -109,11 +119,14 @@ extension PeerDecoder {
         return list
     }
 
-    mutating func patternCounts() throws(DecodeError) -> [PatternCount] {
+    mutating func patternCounts(withPrefixes: Bool = false) throws(DecodeError) -> [PatternCount] {
         var list: [PatternCount] = []
         for _ in 0..<(try elements(atLeast: 2, "pattern counts")) {
             let pattern = try glob()
-            list.append(PatternCount(pattern: pattern, count: try uint32("subscribers")))
+            let count = try uint32("subscribers")
+            list.append(
+                PatternCount(pattern: pattern, count: count, isPrefix: withPrefixes ? try flag("prefix") : false)
+            )
         }
         return list
     }
@@ -128,6 +141,7 @@ extension PeerDecoder {
             let (room, place) = (try roomName(), try schedulePlace())
             return .scheduled(room, after: place, limit: try reader.readCount(limit: SchedulePage.limitMax, "limit"))
         case 5: return .table(try TableQuery(from: &reader))
+        case 6: return .unread(try UnreadQuery(from: &reader))
         case let other: throw .unknown(field: "channel query", value: UInt64(other))
         }
     }
@@ -151,6 +165,7 @@ extension PeerDecoder {
             if try flag("next page") { page.next = try schedulePlace() }
             return .scheduled(page)
         case 4: return .table(try TablePage(from: &reader))
+        case 5: return .unread(try UnreadPage(from: &reader))
         case let other: throw .unknown(field: "channel reply", value: UInt64(other))
         }
     }

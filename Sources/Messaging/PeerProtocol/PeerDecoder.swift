@@ -109,7 +109,10 @@ struct PeerDecoder {
             let partition = try partition()
             let token = try reader.readVarint()
             return .patterns(partition, token: token, try patternCounts())
-        case .patternChanges:
+        case .marked:
+            return .marked(try partition(), UserKey(rawValue: try reader.read()), try RoomSummary(from: &reader))
+        case .prefixesMissed: return .prefixesMissed(try partition())
+        case .patternChanges, .prefixChanges:
             let partition = try partition()
             let token = try reader.readVarint()
             let former = try reader.readVarint()
@@ -117,7 +120,7 @@ struct PeerDecoder {
             return .patternChanges(
                 partition,
                 token: token,
-                PatternChanges(former: former, version: version, try patternCounts())
+                PatternChanges(former: former, version: version, try patternCounts(withPrefixes: tag == .prefixChanges))
             )
         case .noted:
             let partition = try partition()

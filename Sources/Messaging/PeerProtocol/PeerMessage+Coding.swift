@@ -71,7 +71,9 @@ extension PeerMessage {
         case .keysChanged: .keysChanged
         case .subscribers: .subscribers
         case .patterns: .patterns
-        case .patternChanges: .patternChanges
+        case .patternChanges(_, _, let changes): changes.hasPrefixes ? .prefixChanges : .patternChanges
+        case .marked: .marked
+        case .prefixesMissed: .prefixesMissed
         case .noted: .noted
         case .announceCounted: .announceCounted
         case .received: .received
@@ -208,7 +210,12 @@ extension PeerMessage {
             writer.writeVarint(token)
             writer.writeVarint(changes.former)
             writer.writeVarint(changes.version)
-            writer.write(changes.counts)
+            writer.write(changes.counts, withPrefixes: changes.hasPrefixes)
+        case .marked(let partition, let user, let summary):
+            writer.write(partition)
+            writer.write(user.rawValue)
+            summary.encode(into: &writer)
+        case .prefixesMissed(let partition): writer.write(partition)
         case .noted(let partition, let token), .wanted(let partition, let token):
             writer.write(partition)
             writer.writeVarint(token)

@@ -77,6 +77,7 @@ extension PeerMessage: LinkMessage {
         case .subscribers(let partition, _, _): partition
         case .patterns(let partition, _, _): partition
         case .patternChanges(let partition, _, _): partition
+        case .marked(let partition, _, _), .prefixesMissed(let partition): partition
         case .noted(let partition, _): partition
         case .announceCounted(let partition, _, _, _): partition
         case .received(let partition, _, _): partition

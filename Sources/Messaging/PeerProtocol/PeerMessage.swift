@@ -108,6 +108,10 @@ package enum PeerMessage: Equatable, Sendable {
     case patterns(PartitionID, token: UInt64, [PatternCount])
     /// The same, or only what has changed.
     case patternChanges(PartitionID, token: UInt64, PatternChanges)
+    /// For the subscribers of prefixes: see `PrefixEvent.marked`. Since feature level 7.
+    indirect case marked(PartitionID, UserKey, RoomSummary)
+    /// The owner has not sent them everything. Since feature level 7.
+    case prefixesMissed(PartitionID)
     case noted(PartitionID, token: UInt64)
     /// A best-effort publish whose sender wants to know the number of receivers. Answered by `received`.
     case announceCounted(PartitionID, token: UInt64, RoomName, body: ArraySlice<UInt8>)

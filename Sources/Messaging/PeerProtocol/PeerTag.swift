@@ -68,6 +68,9 @@ enum PeerTag: UInt8 {
     case offer = 140
     case inquiry = 141
     case wanted = 142
+    case prefixChanges = 143
+    case marked = 144
+    case prefixesMissed = 145
 
     /// Whether the decoded message keeps slices of the frame's bytes.
     var keepsSlices: Bool {
@@ -82,7 +85,7 @@ enum PeerTag: UInt8 {
             .controlRequest, .controlReply, .standing, .loads, .adminRequest, .adminReply, .pulse, .trackKeys,
             .keysChanged, .copies, .replaying, .digestRequest, .digest, .outvoted, .settings, .patternChanges,
             .presence, .quotaUsage, .emulation, .overloaded, .quiesce, .wake, .signal, .recordsQuery, .recordsReply,
-            .wanted:
+            .wanted, .prefixChanges, .marked, .prefixesMissed:
             false
         }
     }

@@ -398,7 +398,7 @@ package final class RESPEdge: @unchecked Sendable {
         case .stranded(let session, let acceptsLoss):
             if acceptsLoss, let connection = connection(of: session), !connection.isLeaving { askToLeave(connection) }
         // Redis has no notices of missed messages. The other cases are for the WebSocket edge.
-        case .gap, .dropped, .published, .history, .presenceChanged, .presenceAnswered, .roster: break
+        case .gap, .dropped, .published, .history, .presenceChanged, .presenceAnswered, .roster, .prefix: break
         }
     }
 

@@ -21,6 +21,8 @@ package struct ClusterConfiguration: Sendable, Equatable {
     package var apiKeys: [APIKey] = []
     package var webhooks: [Webhook] = []
     package var mirrors: [Mirror] = []
+    package var feeds: [Feed] = []
+    package var hooks: [HookOptions] = []
     package var postgresOutboxes: [PostgresOutboxSection] = []
     package var pusherApps: [PusherApp] = []
     /// The three built-in profiles and those of the file, sorted by name.

@@ -4,7 +4,9 @@
 /// a reload takes all of them or none. The limits in `adoptingLimits` are taken either way. Certificates and the node's
 /// own secrets keep their startup values here, because the components that use them read each reloaded file themselves.
 package struct RunningConfiguration: Sendable {
-    private static let applicationTables = ["namespace", "webhook", "pusher_app", "key_category", "postgres_outbox"]
+    private static let applicationTables = [
+        "namespace", "webhook", "pusher_app", "key_category", "postgres_outbox", "feed", "hook",
+    ]
 
     private let atStart: ClusterConfiguration
     /// The file whose application settings are in force.
@@ -65,6 +67,8 @@ extension ClusterConfiguration {
         running.namespaces = new.namespaces
         running.log.retention = new.log.retention
         running.webhooks = new.webhooks
+        running.feeds = new.feeds
+        running.hooks = new.hooks
         running.pusherApps = new.pusherApps
         // A lifecycle room that the file named at startup stays until a restart. If the file named none, the node
         // supplies one for as long as a Pusher app's webhook needs it, so that room comes and goes with the apps.

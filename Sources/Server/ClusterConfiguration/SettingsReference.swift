@@ -52,6 +52,8 @@ package enum SettingsReference {
         """,
         "webhook": "Each `[[webhook]]` table posts a room's messages to a URL (docs/web/webhooks.md).",
         "mirror": "Each `[[mirror]]` table exposes Redis keys as a keyed room (docs/web/keyed-rooms.md).",
+        "feed": "Each `[[feed]]` table adds the messages of rooms to a Redis stream (docs/web/consumers.md).",
+        "hook": "Each `[[hook]]` table has the headers for one hook's URL (docs/web/backend-hooks.md).",
         "postgres_outbox": """
         Each `[[postgres_outbox]]` table publishes the rows that an application inserts into a PostgreSQL table. \
         Not available in Redis mode.

@@ -9,6 +9,8 @@ extension ClusterConfiguration {
         if roles != other.roles { keys.append("role") }
         if webhooks != other.webhooks { keys.append("webhook") }
         if mirrors != other.mirrors { keys.append("mirror") }
+        if feeds != other.feeds { keys.append("feed") }
+        if hooks != other.hooks { keys.append("hook") }
         if postgresOutboxes != other.postgresOutboxes { keys.append("postgres_outbox") }
         if apiKeys != other.apiKeys { keys.append("api_key") }
         if pusherApps != other.pusherApps { keys.append("pusher_app") }
@@ -29,6 +31,8 @@ extension ClusterConfiguration {
         all += lines(roles, Role.settings) { "role[\(SettingText.quote($0.name))]" }
         all += lines(webhooks, Webhook.settings) { "webhook[\(SettingText.quote($0.name))]" }
         all += lines(mirrors, Mirror.settings) { "mirror[\(SettingText.quote($0.room))]" }
+        all += lines(feeds, Feed.settings) { "feed[\(SettingText.quote($0.name))]" }
+        all += lines(hooks, HookOptions.settings) { "hook[\(SettingText.quote($0.url))]" }
         all += lines(postgresOutboxes, PostgresOutboxSection.settings) {
             "postgres_outbox[\(SettingText.quote($0.name))]"
         }
@@ -47,6 +51,8 @@ extension ClusterConfiguration {
         all += Role.settings.flatMap { $0.descriptions(prefix: "role[].", section: Role()) }
         all += Webhook.settings.flatMap { $0.descriptions(prefix: "webhook[].", section: Webhook()) }
         all += Mirror.settings.flatMap { $0.descriptions(prefix: "mirror[].", section: Mirror()) }
+        all += Feed.settings.flatMap { $0.descriptions(prefix: "feed[].", section: Feed()) }
+        all += HookOptions.settings.flatMap { $0.descriptions(prefix: "hook[].", section: HookOptions()) }
         all += PostgresOutboxSection.settings.flatMap {
             $0.descriptions(prefix: "postgres_outbox[].", section: PostgresOutboxSection())
         }

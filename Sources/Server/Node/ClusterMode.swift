@@ -85,10 +85,10 @@ extension NodeService {
             shards.runtimes.map(\.gateway),
             MeshSessionPeers(node: setup.own.id, members: node.members, relay: relay)
         )
-        try await sessions.open()
+        let control = NodeControl(members: members, records: node.records, inboxes: inboxes, report: report)
+        try await sessions.open { await control.run("revoke", $0) }
         let outboxes = NodeOutboxes(node, shards, relay)
         parts.add(.outboxes) { await outboxes.stop() }
-        let control = NodeControl(members: members, records: node.records, inboxes: inboxes, report: report)
         let founding = FoundingRequest(node, stopRequest)
         let probes = shards.runtimes.map {
             ShardProbe($0.gateway, hub: $0.broker.hub, broker: $0.broker, resp: $0.resp, shards: loops.count)

@@ -64,6 +64,8 @@ extension NamespacePolicy {
             messageTimeToLive: namespace.messageTTL.milliseconds
         )
         storesRedisPublishes = namespace.storesRedisPublishes
+        keepsReadMarkers = namespace.keepsReadMarkers
+        leaveDelay = UInt32(namespace.leaveDelay.milliseconds)
         guard namespace.isEditable else { return }
         edits = EditRules(
             maxBytes: UInt32(clamping: namespace.maxFoldedSize),
@@ -311,6 +313,8 @@ extension GatewayNamespace {
         recovery = namespace.autoCacheRecover ? .automaticCache : namespace.recoveryMode == .cache ? .cache : .stream
         reportsMembers = namespace.reportsMembers
         isEditable = namespace.isEditable
+        keepsReadMarkers = namespace.keepsReadMarkers
+        allowsPrefixes = namespace.allowsPrefixes
         countsDeliveries = namespace.countsDeliveries
         if namespace.ackTimeout > .zero {
             redelivery = RedeliveryRules(

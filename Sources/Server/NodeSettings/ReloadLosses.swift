@@ -20,11 +20,12 @@ package struct ReloadLosses {
         newShared = SharedSettings(new)
     }
 
-    /// One line for each prefix of rooms, prefix of keys, and webhook that loses something.
+    /// One line for each prefix of rooms, prefix of keys, webhook and feed that loses something.
     package var lines: [String] {
         let rooms: [[UInt8]] = (formerShared.namespaces.policies + newShared.namespaces.policies).map(\.prefix)
         let keys: [[UInt8]] = (formerShared.keyCategories.rows + newShared.keyCategories.rows).map(\.prefix)
         return describe("rooms", rooms, by: losses(ofRooms:)) + describe("keys", keys, by: losses(ofKeys:)) + webhooks
+            + feeds
     }
 
     /// Takes the prefixes from before and after the reload, because names move to another table when theirs is added or
@@ -67,6 +68,7 @@ package struct ReloadLosses {
         // Redis mode folds nothing, and has no Redis clients.
         guard former.mode != .redis else { return losses.compactMap { $0 } }
         if before.edits != nil, after.edits == nil { losses.append("no longer editable, which drops folded messages") }
+        if old.keepsReadMarkers, !next.keepsReadMarkers { losses.append("read markers are dropped") }
         if old.storesRedisPublishes, !next.storesRedisPublishes, !isOfPusher(prefix) {
             losses.append("publishes of Redis clients are no longer stored")
         }
@@ -131,6 +133,13 @@ package struct ReloadLosses {
                 }
             }
             return "webhook \(SettingText.quote(hook.name)): its unsent events are no longer sent"
+        }
+    }
+
+    private var feeds: [String] {
+        let kept = Set(new.feeds.map(\.name))
+        return former.feeds.filter { !kept.contains($0.name) }.map {
+            "\($0.name): waiting messages are no longer added"
         }
     }
 }

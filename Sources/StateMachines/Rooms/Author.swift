@@ -14,6 +14,11 @@ package struct UserKey: Hashable, Sendable {
     package init(rawValue: UInt64) { self.rawValue = rawValue }
 
     package init(user: [UInt8]) { rawValue = SHA1(user).first64Bits | 1 << 63 }
+
+    /// It is a hash already.
+    package func _rawHashValue(seed: Int) -> Int {
+        Int(truncatingIfNeeded: SplitMix64.mix(rawValue ^ UInt64(truncatingIfNeeded: seed)))
+    }
 }
 
 /// How much of a partition's state one user may create. 0 means no limit.

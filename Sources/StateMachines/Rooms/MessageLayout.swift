@@ -14,6 +14,9 @@ package struct MessageLayout {
     package var client = ByteRange.empty
     package var info = ByteRange.empty
     package var roomInfo = ByteRange.empty
+    /// See `MessageBody.formerTagsMark`.
+    package var formerTags: ByteRange?
+    var changeStart = 0
     package var change: MessageChange?
     package var payload = ByteRange.empty
 
@@ -54,10 +57,21 @@ package struct MessageLayout {
                 info = try reader.skipPart("sender")
                 if flags & MessageBody.signedForRoom != 0 { roomInfo = try reader.skipPart("sender") }
             }
-            if flags & MessageBody.changing != 0 { change = try MessageChange(from: &reader) }
+            if flags & MessageBody.changing != 0 { try readChange(&reader, of: body) }
         } catch { return error }
         payload = ByteRange(at: reader.position, count: reader.remaining)
         return nil
+    }
+
+    @inline(never) mutating func readChange(_ reader: inout ByteReader, of body: UnsafeRawBufferPointer)
+        throws(DecodeError)
+    {
+        changeStart = reader.position
+        if !reader.isAtEnd, body[changeStart] == MessageBody.formerTagsMark {
+            reader.position += 1
+            formerTags = try reader.skipPart("former tags")
+        }
+        change = try MessageChange(from: &reader)
     }
 }
 

@@ -216,7 +216,9 @@ package struct MessageBody: Equatable, Sendable {
     package static func isChange(_ body: ArraySlice<UInt8>) -> Bool { (body.first ?? 0) & changing != 0 }
     static func isJSON(_ body: ArraySlice<UInt8>) -> Bool { (body.first ?? 0) & json != 0 }
     static func isKeyed(_ body: ArraySlice<UInt8>) -> Bool { (body.first ?? 0) & keyed != 0 }
-    static func isRemoval(_ body: some Collection<UInt8>) -> Bool { (body.first ?? 0) & removal != 0 }
+    @inline(__always) package static func hasTags(_ body: ArraySlice<UInt8>) -> Bool { (body.first ?? 0) & tagged != 0 }
+
+    package static func isRemoval(_ body: some Collection<UInt8>) -> Bool { (body.first ?? 0) & removal != 0 }
 
     /// The time to live of an encoded body, or 0. Does not decode the rest.
     package static func timeToLive(of body: ArraySlice<UInt8>) -> UInt64 {

@@ -35,6 +35,10 @@ package struct HookResult: Equatable, Sendable {
     package var idempotencyKey: [UInt8] = []
     /// Replaces the row key of a publish to a keyed room.
     package var key: [UInt8] = []
+    /// Centrifugo's options of a publish. A version of 0 is none.
+    package var skipsHistory = false
+    package var version: UInt64 = 0
+    package var versionEpoch: [UInt8] = []
     /// Members that are not supported, and that would change the meaning of the request.
     package var unsupported: [String] = []
 

@@ -1,3 +1,4 @@
+import ClientProtocol
 import Primitives
 import Rooms
 
@@ -8,6 +9,8 @@ package struct Identity: Equatable, Sendable {
         var roles = RoleSet()
         var grants = RoomGrants()
         var details: [RoomName: RoomDetails] = [:]
+        var detailsHaveFilters = false
+        var filter: TagFilter?
         var info: [UInt8] = []
         var meta: [UInt8] = []
         var end: Timestamp?
@@ -86,6 +89,8 @@ package struct Identity: Equatable, Sendable {
             roles: RoleSet(claims.roles),
             grants: RoomGrants(rooms: claims.rooms, permissions: claims.permissions),
             details: claims.details,
+            detailsHaveFilters: claims.details.values.contains { $0.filter != nil },
+            filter: claims.filter,
             info: claims.info,
             meta: claims.meta,
             end: claims.end,
@@ -117,6 +122,7 @@ package struct Identity: Equatable, Sendable {
             credentials.end = result.end
             if !result.details.info.isEmpty { credentials.info = result.details.info }
             if !result.meta.isEmpty { credentials.meta = result.meta }
+            if let filter = result.details.filter { credentials.filter = filter }
             if let roles = result.roles { credentials.roles = RoleSet(roles) }
             if let permissions = result.permissions {
                 credentials.grants = RoomGrants(rooms: credentials.grants.rooms, permissions: permissions)
@@ -148,6 +154,23 @@ package struct Identity: Equatable, Sendable {
         !isAuthenticated || isGuest && roles.isEmpty ? [AccessRules.anonymousRole] : roles
     }
 
+    /// Whether the token names any rooms.
+    package var hasGrants: Bool { credentials?.value.grants.isEmpty == false }
+
+    /// Whether `filter(in:)` returns one for any room.
+    package var hasFilters: Bool {
+        guard let credentials else { return false }
+        return credentials.value.filter != nil || credentials.value.grants.hasFilters
+            || credentials.value.detailsHaveFilters
+    }
+
+    /// What the server hides from the client in a room: all filters of its credentials that apply there.
+    package func filter(in room: RoomName) -> TagFilter? {
+        guard hasFilters, let credentials else { return nil }
+        let own = credentials.value.details.isEmpty ? nil : credentials.value.details[room]?.filter
+        return TagFilter.both(TagFilter.both(credentials.value.filter, own), credentials.value.grants.filter(in: room))
+    }
+
     /// Whether the token itself names the room.
     func hasPermission(to action: Action, in room: RoomName) -> Bool {
         guard let credentials, !credentials.value.grants.isEmpty else { return false }
@@ -172,7 +195,11 @@ package struct RoomPermission: Equatable, Sendable {
     package var pattern: Glob
     package var actions: Set<Action>
 
-    package init(pattern: Glob, actions: Set<Action>) {
+    /// Hides messages of these rooms, whatever lets the client read them.
+    package var filter: TagFilter?
+
+    package init(pattern: Glob, actions: Set<Action>, filter: TagFilter? = nil) {
+        self.filter = filter
         self.pattern = pattern
         self.actions = actions
     }

@@ -1,3 +1,4 @@
+import ClientProtocol
 import Primitives
 import Rooms
 
@@ -35,6 +36,11 @@ struct RoomGrants: Equatable, Sendable {
         }
     }
 
+    private struct Restriction: Equatable {
+        let pattern: Pattern
+        let filter: TagFilter
+    }
+
     /// Up to this many entries, a dictionary would only cost memory.
     private static let few = 16
 
@@ -43,10 +49,13 @@ struct RoomGrants: Equatable, Sendable {
     private var searched: [Pattern]
     /// Nil, or has `rooms` and the permissions that are not `searched`.
     private var named: [RoomName: Actions]?
+    private let restrictions: [Restriction]
 
     init(rooms: [RoomName] = [], permissions: [RoomPermission] = []) {
         self.rooms = rooms
         searched = permissions.map(Pattern.init)
+        restrictions = permissions.compactMap { row in row.filter.map { Restriction(pattern: Pattern(row), filter: $0) }
+        }
         guard rooms.count + permissions.count > RoomGrants.few else { return }
         var named: [RoomName: Actions] = [:]
         for room in rooms { named[room] = Actions(.read) }
@@ -58,6 +67,15 @@ struct RoomGrants: Equatable, Sendable {
     }
 
     var isEmpty: Bool { rooms.isEmpty && searched.isEmpty && named == nil }
+
+    var hasFilters: Bool { !restrictions.isEmpty }
+
+    func filter(in room: RoomName) -> TagFilter? {
+        guard !restrictions.isEmpty else { return nil }
+        return room.bytes.withUnsafeBytes { name in
+            restrictions.reduce(nil) { $1.pattern.matches(name) ? TagFilter.both($0, $1.filter) : $0 }
+        }
+    }
 
     func allows(_ action: Action, in room: RoomName) -> Bool {
         let wanted = Actions(action)

@@ -1,3 +1,4 @@
+import ClientProtocol
 import Primitives
 import Rooms
 
@@ -10,6 +11,8 @@ package struct TokenClaims: Equatable, Sendable {
     /// Per-room data and permissions, for the rooms that have any.
     package var details: [RoomName: RoomDetails] = [:]
     package var permissions: [RoomPermission] = []
+    /// Hides messages from the connection in every room.
+    package var filter: TagFilter?
     /// The only room that the token is for. Nil if it is for a connection.
     package var subscription: RoomName?
     /// The connection that a subscription token is bound to. Empty if it is valid on any.
@@ -51,6 +54,8 @@ package struct RoomDetails: Equatable, Sendable {
     package var forcesJoinLeave: Bool?
     /// With cache recovery, the client starts with the room's latest message without asking for it.
     package var recoversCache = false
+    /// Hides messages from the client.
+    package var filter: TagFilter?
 
     package init(info: [UInt8] = [], data: [UInt8] = [], mayPublish: Bool = false) {
         self.info = info

@@ -104,7 +104,10 @@ package struct OutgoingPublication: Sendable {
     }
 
     /// A JSON object of strings. Omitted if empty.
-    package var tags: ArraySlice<UInt8> { bytes[parts.tags] }
+    package var tags: ArraySlice<UInt8> {
+        get { bytes[parts.tags] }
+        set { (bytes, parts) = OutgoingPublication.join(data: data, tags: newValue, key: key, info: info) }
+    }
     /// The row of a keyed room that it sets or removes.
     package var key: [UInt8]? { parts.key.map { Array(bytes[$0]) } }
 
@@ -138,26 +141,13 @@ package struct OutgoingPublication: Sendable {
     }
 
     @inline(never) mutating func addTags(attempt: UInt64) {
-        func forEachOwn(_ visit: (StaticString, ArraySlice<UInt8>?) -> Void) {
-            visit("vencejo.key", parts.key.map { bytes[$0] })
-            visit("vencejo.removed", isRemoval ? ArraySlice("true".utf8) : nil)
-            visit("vencejo.attempt", attempt > 0 ? ArraySlice(String(attempt).utf8) : nil)
-            change?.forEachTag(visit)
+        // A publisher must not be able to fake a change to somebody else's row, or a backend's approval.
+        tags = MessageTags.setting(in: tags) { set in
+            set("vencejo.key", parts.key.map { bytes[$0] })
+            set("vencejo.removed", isRemoval ? ArraySlice("true".utf8) : nil)
+            set("vencejo.attempt", attempt > 0 ? ArraySlice(String(attempt).utf8) : nil)
+            change?.forEachTag(set)
         }
-        var out = ByteWriter()
-        var object = JSONObjectWriter(&out)
-        if !tags.isEmpty {
-            var members = MessageWriter.members(of: tags)
-            // A publisher must not be able to fake a change to somebody else's row, or a backend's approval.
-            forEachOwn { name, _ in name.withUTF8Buffer { name in members.removeAll { $0.key.elementsEqual(name) } } }
-            for (name, value) in members {
-                object.name(text: name[...], &out)
-                JSONWriter.append(text: value[...], to: &out)
-            }
-        }
-        forEachOwn { name, value in if let value { object.text(name, value, &out) } }
-        object.end(&out)
-        (bytes, parts) = OutgoingPublication.join(data: data, tags: out.take()[...], key: key, info: info)
         isTagged = true
     }
 

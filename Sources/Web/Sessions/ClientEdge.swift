@@ -51,6 +51,8 @@ package final class ClientEdge {
     let dispatcher: PublicationDispatcher
     let presence: PresenceAnnouncer
     let rosterMaps: RosterMaps
+    let prefixes: PrefixSubscriptions
+    let unread: UnreadCalls
     let pusherPresence: PusherPresence
     let pusherCounts: PusherCounts
     var clientEventCopies = ClientEventCopies()
@@ -116,6 +118,8 @@ package final class ClientEdge {
         rosterMaps = RosterMaps(context: context, sessions: sessions, presence: presence)
         pusherPresence = PusherPresence(context: context, sessions: sessions, announcer: presence)
         pusherCounts = PusherCounts(context: context, announcer: presence)
+        prefixes = PrefixSubscriptions(context: context, sessions: sessions, gate: gate, policy: policy)
+        unread = UnreadCalls(context: context)
         streams = StreamFeeds(context: context)
         watches = RoomWatches(context: context, gate: gate)
         throttle = ClientThrottle(context: context, sessions: sessions)
@@ -233,6 +237,7 @@ package final class ClientEdge {
 
     /// Requests a page of history from the broker, or returns why it cannot.
     func requestHistory(_ request: HistoryRequest, _ pass: RoomPass, _ token: RequestToken) -> ClientError? {
+        precondition(request.serverFilter == pass.filter, "the request selects what its reader may see")
         var since: Position?
         if let wanted = request.since {
             switch wanted.epoch {
@@ -244,9 +249,9 @@ package final class ClientEdge {
         if case .failure(let error)? = request.filter { return error }
         var limit = min(request.limit ?? .max, configuration.historyPage)
         // Messages that are left out must not make the reply look like the end of the history.
-        let mayLeaveOut = request.filter != nil || pass.room == context.lifecycleRoom
+        let mayLeaveOut = request.isFiltered || pass.room == context.lifecycleRoom
         if mayLeaveOut, limit > 0 { limit = configuration.historyPage }
-        if request.isFolded {
+        if request.isFolded || pass.filter != nil && hasChanges(in: pass.room) {
             rooms.foldedHistory(token, pass, since: since, limit: limit, reverse: request.reverse)
         } else {
             rooms.history(token, pass, since: since, limit: limit, reverse: request.reverse)
@@ -303,6 +308,7 @@ package final class ClientEdge {
         }
         presence.flushUnsent()
         rosterMaps.tick()
+        prefixes.tick()
         pusherCounts.tick()
         streams.tick()
         if !watches.isEmpty { watches.tick() }
@@ -392,7 +398,9 @@ package final class ClientEdge {
             rosterMaps.apply(events, toRoster: serial)
             pusherPresence.apply(events, toRoster: serial)
             pusherCounts.apply(events, toRoster: serial)
+        case .prefix(let event): prefixes.handle(event)
         case .channels(let token, let result):
+            if unread.finish(token, with: result) { return }
             if let session = sessions[token.session] {
                 session.tableWasRead(token.command, result)
                 session.answered()

@@ -20,7 +20,7 @@ extension ClientSession {
             let rawValue: UInt8
         }
 
-        /// What a subscription only has with a token, acknowledgements, deltas or folding.
+        /// What a subscription only has with a token, acknowledgements, deltas, folding, a filter or a prefix.
         private struct Terms: SparseValue {
             var cursor: [UInt8] = []
             var tokenDeadline = Instant.distantFuture
@@ -31,12 +31,15 @@ extension ClientSession {
             var sharesCursor = false
             var wantsDeltas = false
             var isFolded = false
+            var isPrefix = false
+            var serverFilter: TagFilter?
 
             static var blank: Terms { Terms() }
             var isBlank: Bool {
                 ackWindow == nil && tokenEnd == nil && tokenDeadline == .distantFuture
                     && cursor.isEmpty
-                    && details.isEmpty && !isGrantedByHook && !sharesCursor && !wantsDeltas && !isFolded
+                    && details.isEmpty && !isGrantedByHook && !sharesCursor && !wantsDeltas && !isFolded && !isPrefix
+                    && serverFilter == nil
             }
         }
 
@@ -136,7 +139,21 @@ extension ClientSession {
             get { $terms?.isFolded ?? false }
             set { terms.isFolded = newValue }
         }
-        var grant: RoomGrant.Source? { hasToken ? (isGrantedByHook ? .hook : .token) : nil }
+        /// The name ends in `*`, and stands for all rooms that begin like it. `PrefixSubscriptions` serves it.
+        var isPrefix: Bool {
+            get { $terms?.isPrefix ?? false }
+            set { terms.isPrefix = newValue }
+        }
+
+        /// What the server hides from this subscription.
+        var serverFilter: TagFilter? {
+            get { $terms?.serverFilter }
+            set { terms.serverFilter = newValue }
+        }
+
+        var grant: RoomGrant.Terms? {
+            hasToken ? RoomGrant.Terms(source: isGrantedByHook ? .hook : .token, filter: $terms?.details.filter) : nil
+        }
         var hasData: Bool { $terms?.details.data.isEmpty == false }
         var recoversCache: Bool { $terms?.details.recoversCache ?? false }
         var info: [UInt8] { $terms?.details.info ?? [] }
@@ -255,8 +272,11 @@ extension ClientSession {
     /// Applies a subscription token, or the result of the subscribe hook.
     final func admit(_ membership: inout Membership, by grant: RoomGrant?) {
         guard let grant else { return }
+        // As in Centrifugo, a refresh that says nothing about the filter keeps it.
+        let filter = grant.details.filter ?? membership.grant?.filter
         (membership.hasToken, membership.isGrantedByHook) = (true, grant.source == .hook)
         (membership.details, membership.tokenEnd) = (grant.details, grant.end)
+        if filter != nil { membership.details.filter = filter }
         membership.tokenDeadline = expiry.schedule(grant.end, of: membership)
     }
 

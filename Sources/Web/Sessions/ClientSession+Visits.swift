@@ -17,7 +17,7 @@ extension ClientSession {
 
     /// Reports the disconnect and cleans up after the client.
     final func reportDeparture(code: UInt16, reason: String) {
-        if memberships.contains(where: { $0.followsMembers }) {
+        if memberships.contains(where: { $0.followsMembers || $0.isPrefix }) {
             for membership in memberships { stopFollowing(membership) }
         }
         guard isReported || memberships.contains(where: { $0.stay.contains(.keyed) }) else { return }
@@ -64,6 +64,7 @@ extension ClientSession {
     }
 
     private final func stopFollowing(_ membership: Membership) {
+        if membership.isPrefix { edge.prefixes.remove(id, from: membership.name) }
         guard membership.followsMembers else { return }
         edge.rosterMaps[membership.name]?.followers.remove(id)
         edge.presence.discardUnsent(in: membership.name, of: id)

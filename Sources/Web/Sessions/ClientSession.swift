@@ -1,6 +1,7 @@
 import Access
 import ClientProtocol
 import FanOut
+import HTTP
 import Hubs
 import Primitives
 import Rooms
@@ -60,6 +61,12 @@ class ClientSession: SessionDefaults {
     var connectionID: [UInt8] { extras.assignedID ?? edge.clientIDs.derived(from: id) }
     /// Lends the same id.
     func withConnectionID(_ body: (UnsafeRawBufferPointer) -> Void) { connectionID.withUnsafeBytes(body) }
+
+    final func has(id: ArraySlice<UInt8>) -> Bool {
+        var isSame = false
+        withConnectionID { isSame = $0.elementsEqual(id) }
+        return isSame
+    }
 
     final var edge: ClientEdge { connection.edge }
     private final var stream: any ByteStreamOutput { connection.stream }
@@ -170,7 +177,12 @@ class ClientSession: SessionDefaults {
             dialect?.joined(number, name, .failure(limit))
             return
         }
+        guard pass.filter == nil || options.ackWindow == nil else {
+            connection.releasePermit(inNamespace: membership.namespace, keeping: memberships)
+            throw RoomRefusal(.filteredConsumer, .badRequest)
+        }
         add(membership)
+        if let filter = pass.filter { restrict(name, by: filter, &options) }
         if membership.map != .keys {
             options.apply(edge.namespaces[membership.namespace].recovery, recoversCache: membership.recoversCache)
         }
@@ -183,6 +195,9 @@ class ClientSession: SessionDefaults {
     final func enter(_ name: RoomName, _ success: Hubs.SubscribeResult) -> Membership? {
         guard let row = row(of: name) else { return nil }
         edge.dispatcher.register(success.room, name: name, epoch: success.epoch, isStored: success.isStored)
+        if let filter = memberships.read(row, { $0.serverFilter }) {
+            edge.dispatcher.audiences.restrict(id, by: filter, success, isFolded: memberships[row].isFolded)
+        }
         memberships.change(row) { $0.enter(success.room, named: name) }
         index(row)
         edge.metrics.replayed += UInt64(success.publications.count)
@@ -537,6 +552,9 @@ class ClientSession: SessionDefaults {
             )
             extras.congestion.forgetDrops()
             if !notice.isEmpty { write(notice) }
+            for prefix in memberships where prefix.isPrefix {
+                edge.prefixes.announceMissedLater(to: id, under: prefix.name)
+            }
         }
         if !extras.congestion.pausedRooms.isEmpty, phase == .open {
             extras.congestion.pausedRooms = []

@@ -30,6 +30,8 @@ package protocol SessionBroker: AnyObject {
     var acceptsEdits: Bool { get }
     /// Whether a message may have a `MessageOrigin`. False in the same cases.
     var acceptsOrigins: Bool { get }
+    /// That of the cluster.
+    var featureLevel: UInt16 { get }
 
     /// Adds an event to the lifecycle room.
     func report(_ visit: VisitChange, in room: RoomName)
@@ -48,6 +50,7 @@ package protocol SessionBroker: AnyObject {
     /// Makes a subscribed session a member of the room. If it `watches`, it is named in `.presenceChanged`.
     func enter(_ session: SessionID, room: RoomName, as member: PresenceMember, watches: Bool)
     func unfollowRoster(_ serial: UInt64)
+    func unsubscribePrefix(_ prefix: RoomName)
 
     /// The connection's queue is empty. Its paused rooms catch up from the log.
     func sessionWritable(_ session: SessionID)
@@ -79,6 +82,12 @@ package protocol EdgeBroker: SessionBroker {
         idempotencyKey: ArraySlice<UInt8>,
         author: Author
     )
+    /// See `Hub.publish`.
+    func publish(_ token: RequestToken, _ command: consuming PublishCommand, skipsHistory: Bool)
+    /// Answered by `.channels`.
+    func unread(_ token: RequestToken, query: UnreadQuery)
+    /// See `Hub.subscribePrefix`.
+    func subscribePrefix(_ prefix: RoomName) -> Bool
     /// Answered by `.published`.
     func perform(_ token: RequestToken, _ operation: RoomOperation)
     /// Answered by `.channels`.
@@ -104,4 +113,6 @@ package protocol EdgeBroker: SessionBroker {
 extension Hub: EdgeBroker {
     package var acceptsEdits: Bool { acceptsOperations }
     package var acceptsOrigins: Bool { acceptsOperations }
+
+    package func unread(_ token: RequestToken, query: UnreadQuery) { channels(token, query: .unread(query)) }
 }

@@ -1,4 +1,5 @@
 import Access
+import ClientProtocol
 import Hubs
 import Primitives
 import Rooms
@@ -60,6 +61,16 @@ final class EdgeContext {
 
     /// The broker was called, so it has to be settled in this turn.
     func noteBrokerCall() { loop.needsSettling() }
+
+    /// Returns why a feature that needs a cluster at `FeatureLevel.manyRooms` is not available.
+    func refusal(ofManyRooms feature: String) -> ClientError? {
+        guard broker.acceptsEdits else {
+            return ClientError(code: 108, message: "not available in Redis mode, or during a takeover: \(feature)")
+        }
+        guard broker.featureLevel < FeatureLevel.manyRooms else { return nil }
+        let message = "not available until all nodes run version 0.7.0 or later: \(feature)"
+        return ClientError(code: 108, message: message, isTemporary: true)
+    }
 
     /// Counts and logs a refused client.
     ///

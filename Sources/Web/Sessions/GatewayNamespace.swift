@@ -47,6 +47,9 @@ package struct GatewayNamespace: Sendable, Equatable {
     package var countsDeliveries = false
     /// Messages can be changed.
     package var isEditable = false
+    package var keepsReadMarkers = false
+    /// Clients may follow and list the rooms under a prefix.
+    package var allowsPrefixes = false
     package var hooks = RoomHooks()
     package var recovery = RecoveryMode.stream
 

@@ -106,6 +106,7 @@ extension PublishOutcome {
             )
         case .noMemory(let growth): RequestError.noMemory(growth).clientError
         case .changeRefused(let reason, let number): reason.clientError(number)
+        case .markRefused(let reason): reason.clientError
         case .deferred(let reason): ClientError(code: 100, message: reason.text, isTemporary: true)
         case .ambiguousRow, .migratedRow:
             ClientError(
@@ -114,7 +115,7 @@ extension PublishOutcome {
                     + "Insert this row again only if it is a new one that has reused the id"
             )
         case .appended, .duplicate, .duplicateUnknownOffset, .scheduled, .removed, .unmet, .stream, .copied,
-            .erasureFinished:
+            .erasureFinished, .marked:
             .badRequest
         }
     }
@@ -174,11 +175,34 @@ extension PublishRequest {
             payload: data,
             isJSON: !isBinary,
             timeToLive: timeToLive,
-            tags: tags,
+            tags: hasExtras ? tagsWithExclusion : tags,
             sender: sender,
             origin: origin,
             into: &writer
         )
+    }
+
+    private var tagsWithExclusion: ArraySlice<UInt8> {
+        guard !extras.excludedClient.isEmpty else { return tags }
+        return ExclusionTag.adding(extras.excludedClient, to: MessageTags.removing(ExclusionTag.name, from: tags))
+    }
+
+    /// The user in whose name a backend publishes.
+    var namedSender: MessageBody.Sender? {
+        extras.user.isEmpty ? nil : MessageBody.Sender(user: extras.user, client: [], info: extras.info)
+    }
+
+    /// The command for a new message that `hasExtras`.
+    func command(from sender: MessageBody.Sender?, by author: Author) -> PublishCommand {
+        var command = PublishCommand(
+            room: RoomName(channel),
+            producer: producerStamp,
+            idempotencyKey: idempotencyKey,
+            body: encodedBody(from: sender),
+            author: author
+        )
+        if extras.version > 0 { command.version = MessageVersion(extras.version, epoch: Array(extras.versionEpoch)) }
+        return command
     }
 
     var producerStamp: ProducerStamp? {

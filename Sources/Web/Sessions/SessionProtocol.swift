@@ -44,6 +44,9 @@ class SessionDefaults {
     func receive(_ subscription: ServerSubscription) -> Bool { false }
     func entered(_ membership: ClientSession.Membership, _ success: Hubs.SubscribeResult) {}
     func left(_ room: HubRoomID) {}
+
+    /// The subscription to a prefix with this request number has begun.
+    func prefixBegan(_ number: UInt64, _ membership: ClientSession.Membership) {}
     /// A reload has changed whether the room has members, or announces them.
     func presenceChanged(in membership: ClientSession.Membership) {}
     /// The session left a room before the broker had answered its subscribe.

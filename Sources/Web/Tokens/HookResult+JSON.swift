@@ -23,14 +23,14 @@ extension HookResult {
         isExpired = members.valueText("expired").map { $0 != Array("false".utf8) && $0 != Array("0".utf8) } ?? false
         if let time = try TokenClaims.time(members, "expire_at"), time > 0 { end = time }
         unsupported = TokenClaims.unsupportedRestrictions(in: members)
-        if hook == .refresh { readGrants(members) }
+        if hook == .refresh { try readGrants(members) }
     }
 
     /// Whatever cannot be read grants nothing.
-    private mutating func readGrants(_ members: JSONMembers) {
+    private mutating func readGrants(_ members: JSONMembers) throws(TokenRefusal) {
         var claims = TokenClaims()
         claims.readRoles(members, in: "roles")
-        claims.readPermissions(members)
+        try claims.readPermissions(members)
         if members.has("roles") { roles = claims.roles }
         if members.has("caps") { permissions = claims.permissions }
     }
@@ -38,11 +38,21 @@ extension HookResult {
     private mutating func readPublication(_ members: JSONMembers) throws(TokenRefusal) {
         idempotencyKey = members.text("idempotency_key") ?? []
         key = members.text("key") ?? []
-        guard max(idempotencyKey.count, key.count) <= HookResult.keyMax else {
-            throw TokenRefusal(.malformed, "key or idempotency_key has more than \(HookResult.keyMax) bytes")
+        versionEpoch = members.text("version_epoch") ?? []
+        guard max(idempotencyKey.count, key.count, versionEpoch.count) <= HookResult.keyMax else {
+            throw TokenRefusal(
+                .malformed,
+                "key, idempotency_key or version_epoch has more than \(HookResult.keyMax) bytes"
+            )
         }
-        if members.isTrue("skip_history") { unsupported.append("skip_history") }
-        if members.seconds("version") ?? 0 > 0 { unsupported.append("version") }
+        skipsHistory = members.isTrue("skip_history")
+        // Protobuf's JSON puts a large number into a string.
+        if let digits = members.text("version") ?? members.valueText("version") {
+            guard let number = UInt64(String(decoding: digits, as: UTF8.self)) else {
+                throw TokenRefusal(.malformed, "version must be a whole number")
+            }
+            version = number
+        }
         if members.text("key_mode")?.isEmpty == false { unsupported.append("key_mode") }
         tags = try HookResult.tags("tags", in: members)
         newTags = try HookResult.tags("new_tags", in: members)

@@ -31,7 +31,7 @@ extension TokenClaims {
         }
         try TokenClaims.refuse(TokenClaims.unsupportedRestrictions(in: members))
         readRoles(members, in: rolesName)
-        readPermissions(members)
+        try readPermissions(members)
         if members.has("channel") {
             guard let name = members.text("channel") else {
                 throw TokenRefusal(.malformed, "the claim channel must be the name of a room")
@@ -49,6 +49,7 @@ extension TokenClaims {
             try readRooms(members, merging: isFromHook)
             info = try TokenClaims.info(members)
             readMeta(members)
+            filter = try TokenClaims.filter(members)
         }
         let roomDataMax = max(TokenClaims.dataMax, rooms.count * TokenClaims.dataPerRoom)
         if details.values.reduce(0, { $0 + $1.data.count }) > roomDataMax {
@@ -113,6 +114,7 @@ extension TokenClaims {
         var details = RoomDetails(info: try info(members), data: try bytes(members, "data"), mayPublish: mayPublish)
         details.recoversCache = members.isTrue("cache_recover")
         details.isHidden = hidesClient(members)
+        details.filter = try filter(members)
         details.forcesJoinLeave = override("force_push_join_leave", in: members)
         return details.isEmpty ? nil : details
     }
@@ -121,10 +123,16 @@ extension TokenClaims {
 
     /// The names of the members that restrict a subscription in a way that cannot be obeyed.
     static func unsupportedRestrictions(in members: JSONMembers) -> [String] {
-        var names: [String] = []
-        if isSet("server_tags_filter", in: members) { names.append("server_tags_filter") }
-        if isSet("override", in: members), members.object("override") == nil { names.append("override in this form") }
-        return names
+        isSet("override", in: members) && members.object("override") == nil ? ["override in this form"] : []
+    }
+
+    private static func filter(_ members: JSONMembers) throws(TokenRefusal) -> TagFilter? {
+        guard isSet("server_tags_filter", in: members), let text = members.valueText("server_tags_filter") else {
+            return nil
+        }
+        do { return try TagFilter.read(text[...], as: .json).get() } catch {
+            throw TokenRefusal(.malformed, "server_tags_filter: \(error.message)")
+        }
     }
 
     private static func refuse(_ unsupported: [String]) throws(TokenRefusal) {
@@ -219,13 +227,20 @@ extension TokenClaims {
         roles = strings.map { String(decoding: $0, as: UTF8.self) }
     }
 
-    mutating func readPermissions(_ members: JSONMembers) {
+    mutating func readPermissions(_ members: JSONMembers) throws(TokenRefusal) {
         guard members.has("caps") else { return }
         guard let rows = members.objects("caps") else {
             return ignored.append("the claim caps, which is not a list of objects")
         }
         for row in rows {
             let match = row.string("match") ?? ""
+            let filter = try TokenClaims.filter(row)
+            guard filter == nil || ["", "wildcard"].contains(match) && row.strings("channels") != nil else {
+                throw TokenRefusal(
+                    .malformed,
+                    "a filter in caps needs a list of channels, and no match but \"wildcard\""
+                )
+            }
             guard ["", "wildcard"].contains(match) else {
                 ignored.append(
                     "permissions from caps.match = \"\(match.prefix(20))\", which can only be \"wildcard\" here"
@@ -245,7 +260,7 @@ extension TokenClaims {
             let special = Array((match.isEmpty ? #"\*?[]"# : #"\?[]"#).utf8)
             for name in channels where !name.isEmpty {
                 let pattern = name.flatMap { special.contains($0) ? [UInt8(ascii: "\\"), $0] : [$0] }
-                permissions.append(RoomPermission(pattern: Glob(pattern), actions: actions))
+                permissions.append(RoomPermission(pattern: Glob(pattern), actions: actions, filter: filter))
             }
         }
     }

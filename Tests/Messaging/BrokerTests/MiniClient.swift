@@ -183,7 +183,7 @@ final class MiniClient {
                     mine.first { $0.session == session }?.resubscribed.append(room.description)
                 case .stranded(let session, _): mine.first { $0.session == session }?.strandings += 1
                 // See `PresenceScene`.
-                case .dropped, .presenceChanged, .presenceAnswered, .roster: break
+                case .dropped, .presenceChanged, .presenceAnswered, .roster, .prefix: break
                 }
             }
         }

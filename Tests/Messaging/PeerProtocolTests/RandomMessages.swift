@@ -6,7 +6,7 @@ import Rooms
 
 /// Random peer messages of every case, for round trips and as seeds of the fuzzers.
 struct RandomMessages {
-    static let cases = 66
+    static let cases = 71
     static let raftCases = 14
     var random: Xoshiro256
 
@@ -125,6 +125,22 @@ struct RandomMessages {
         case 63: return .offer(partition(), token: number(), room(), body: slice(300))
         case 64: return .inquiry(partition(), token: number(), room())
         case 65: return .wanted(partition(), token: number())
+        case 66: return .marked(partition(), UserKey(rawValue: number()), summary())
+        case 67: return .prefixesMissed(partition())
+        case 68:
+            let counts = list(9) { PatternCount(pattern: Glob($0.bytes(20)), count: 1, isPrefix: $0.flip()) }
+            return .patternChanges(partition(), token: number(), PatternChanges(former: 0, version: number(), counts))
+        case 69:
+            let rooms: UnreadQuery.Selection = flip() ? .named(list(9) { $0.room() }) : .prefix(room(), after: room())
+            let query = UnreadQuery(user: UserKey(rawValue: number()), rooms: rooms, countsByTags: flip())
+            return .channelQuery(partition(), token: number(), .unread(query))
+        case 70:
+            var page = UnreadPage()
+            let rows = list(5) { $0.summary() }
+            (page.counts, page.isCut) = (rows.map(\.counts), flip())
+            if flip() { page.names = rows.map(\.room) }
+            if flip() { page.byTags = rows.map(\.byTags) }
+            return .channelReply(partition(), token: number(), .unread(page))
         case 60:
             let signals: [RelaySignal] = [
                 .registered(RunID(random.next())), .pause(round: number()), .paused(round: number()), .resume, .busy,
@@ -325,6 +341,14 @@ struct RandomMessages {
         }
     }
 
+    private mutating func summary() -> RoomSummary {
+        var counts = RoomCounts(at: Position(epoch: random.next(), offset: number()))
+        (counts.marker, counts.clients, counts.users) = (number(), number(), number())
+        counts.unread = UnreadCount(Int(random.below(1001)), isCapped: flip())
+        let groups = list(3) { TaggedCounts.Group(tags: $0.bytes(20), count: Int($0.random.below(1001))) }
+        return RoomSummary(room: room(), counts, byTags: TaggedCounts(groups: groups, isCapped: flip()))
+    }
+
     private mutating func schedulePage() -> SchedulePage {
         let messages = list(5) {
             ScheduledMessage(id: $0.bytes(20), due: $0.number(), idempotencyKey: $0.bytes(20), body: $0.bytes(50))
@@ -435,6 +459,7 @@ struct RandomMessages {
             .fenced(currentGeneration: number()), .unknownProducer, .limitReached, .scheduled(number()), .scheduleFull,
             .tooManyRoomsOfUser, .deferred(.fenced), .copied(applied: at.epoch, byStandby: at.offset),
             .removed(number()), .changeRefused(.wrongVersion, number: at.offset), .idempotencyFull, .noMemory(.row),
-        ][Int(random.below(16))]
+            .marked(at), .markRefused(.beyondEnd),
+        ][Int(random.below(18))]
     }
 }

@@ -166,7 +166,7 @@ async def subscribe_and_publish():
         (DENIAL, 1000),
         ("no object", 100),
         ({"result": {"tags": {"a": 1}}}, 100),
-        ({"result": {"skip_history": True}}, 108),
+        ({"result": {"key_mode": "if_new"}}, 108),
         ({"result": {"data": "x" * 70_000}}, 107),
         ({"result": {"data": "clean", "tags": {"by": "hook"}, "idempotency_key": "once"}}, None),
         ({"result": {"idempotency_key": "once"}}, None),

@@ -19,6 +19,7 @@ prefix = "chat"
 editable = true
 presence = true
 presence_data = 256
+read_markers = true
 report = true
 anonymous_subscribe = true
 anonymous_publish = true
@@ -99,6 +100,14 @@ def messages(api):
     api("history_remove", channel="chat")
 
 
+def counts(api):
+    offset = api("publish", channel="chat", data=1, user="ann", info={"name": "Ann"}, version=1)["offset"]
+    assert api("unread", user="ann", prefix="chat")["channels"][0]["unread"]
+    assert api("mark_read", user="ann", channel="chat", offset=offset)["marker"]
+    assert api("unread", user="ann", channels=["chat", "board"])["channels"][1]["error"]
+    api("revoke", user="eve", **{"for": "1h"})
+
+
 def schedules(api):
     api("publish", channel="chat", data=1, delay_ms=600_000, schedule_id="first", tags={"kind": "text"})
     api("publish", channel="chat", b64data="/w==", delay_ms=700_000, idempotency_key="later", ttl_ms=600_000)
@@ -127,7 +136,7 @@ def connections(api, starter):
         assert api("subscribe", user=user, channel="chat", info={"b": 2})["num_clients"]
     link.send(json.dumps({"id": 2, "rpc": {"method": "vencejo.presence", "data": {"channel": "chat", "data": 1}}}))
     link.send(json.dumps({"id": 3, "publish": {"channel": "chat", "data": "from a client"}}))
-    until(lambda: any("info" in each for each in api("history", channel="chat", limit=-1).get("publications", [])))
+    until(lambda: "from a client" in json.dumps(api("history", channel="chat", limit=-1)))
     until(lambda: any("data" in member for member in api("presence", channel="chat")["presence"].values()))
     assert api("presence", channel="chat", limit=1)["cursor"]
     assert api("presence_stats", channel="chat")["num_users"]
@@ -164,6 +173,7 @@ def replies(starter):
     api = API(starter)
     until(lambda: "result" in api.send("history", {"channel": "chat", "limit": 1, "folded": True})[1], "folded reads")
     messages(api)
+    counts(api)
     schedules(api)
     tables(api)
     connections(api, starter)

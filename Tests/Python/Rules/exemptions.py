@@ -98,6 +98,7 @@ MODE_LACKS = {"redis": ([Redis, PusherPresence, Outbox], "presence quotas own_lo
 # What nodes list as a route, a reason for refusals or a hook, and the table leaves out on purpose.
 ELSEWHERE = {
     "/outbox.js": "A static file",
+    "/connection/uni_sse": "A session of /connection/sse that can only connect. See Sidebar/backends.py",
     "overload": "Shedding depends on timing, and has OverloadTests and SheddingTests",
     "webhook_url": "Webhooks report what has happened, and decide nothing",
 }

@@ -416,7 +416,8 @@ class ServerAPI(Way):
     name = "server-api"
     methods = """publish broadcast batch history history_remove presence presence_stats scheduled unschedule subscribe
         unsubscribe disconnect refresh connections channels info report webhook_retry map_publish map_remove map_clear
-        map_read_state map_read_stream map_stats message_edit message_append message_remove message_erase"""
+        map_read_state map_read_stream map_stats message_edit message_append message_remove message_erase
+        unread mark_read revoke"""
     routes = ["/api", *(f"/api/{method}" for method in methods.split())]
 
     def call(self, method, **parameters):

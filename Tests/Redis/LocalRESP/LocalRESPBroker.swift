@@ -332,7 +332,7 @@ package final class LocalRESPBroker: RESPBroker, @unchecked Sendable {
         case .counts(let names):
             reply = .counts(names.map { name in rooms[name].map { UInt64(table[$0].subscribers.count) } ?? 0 })
         case .patterns: reply = .patterns(patterns.map(\.glob))
-        case .scheduled, .table: preconditionFailure("Redis clients do not ask this")
+        case .scheduled, .table, .unread: preconditionFailure("Redis clients do not ask this")
         }
         answer(.channels(token, .success(reply)))
     }

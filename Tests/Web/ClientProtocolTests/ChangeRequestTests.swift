@@ -71,7 +71,7 @@ import Testing
     func subscription(_ value: String) {
         var request = SubscribeRequest()
         request.data = slice(#"{"vencejo.folded":\#(value)}"#)
-        request.readFoldingFromData()
+        request.readOptionsFromData()
         #expect(request.isFolded == (value == "true"))
     }
 }

@@ -122,7 +122,7 @@ struct PlainProtocolTests {
         #expect(string(publish.channel) == "a" && string(publish.data) == #"{"x":1}"#)
         #expect(string(publish.idempotencyKey) == "k" && publish.timeToLive == 5)
         let skipping = try ServerAPI.decodePublish(slice(#"{"channel":"a","data":1,"skip_history":true}"#))
-        #expect(skipping.unsupported == ["skip_history"])
+        #expect(skipping.extras.skipsHistory && skipping.unsupported.isEmpty)
         let published = ServerResult.publish(epoch: 1, offset: 2, isDuplicate: false)
         #expect(encoded { ServerAPI.append(published, to: &$0) } == #"{"result":{"offset":2,"epoch":"1"}}"#)
         let unstored = ServerResult.publish(epoch: nil, offset: 0, isDuplicate: false)

@@ -98,7 +98,7 @@ struct PublishBodyTests {
         let json = try ServerAPI.decodePublish(slice(#"{"b64data":"","data":null,"channel":"a"}"#))
         #expect(string(json.data) == "null" && !json.isBinary)
         let versioned = try ServerAPI.decodePublish(slice(#"{"channel":"a","data":1,"version":3,"delta":"fossil"}"#))
-        #expect(versioned.unsupported == ["version", "delta"])
+        #expect(versioned.unsupported == ["delta"] && versioned.extras.version == 3)
     }
 
     @Test("the reason of a refused request is found in its body")

@@ -23,6 +23,7 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
     var isBackedUp = false
     var acceptsEdits = true
     var acceptsOrigins = false
+    var featureLevel = FeatureLevel.initial
     let shedder = LoadShedder()
     var generations: [UInt32] = []
     var isOpen: [Bool] = []
@@ -332,6 +333,15 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
         let page = TablePage(query, of: tables[query.room] ?? KeyedTable(), position, at: 0)
         directives.append(.channels(token, .success(.table(page))))
     }
+
+    func publish(_ token: RequestToken, _ command: consuming PublishCommand, skipsHistory: Bool) {
+        publish(token, room: command.room, body: command.body, producer: nil, idempotencyKey: [], author: .unknown)
+    }
+
+    // The edge refuses these at this broker's feature level. `SidebarTests` has them with real nodes.
+    func unread(_ token: RequestToken, query: UnreadQuery) { preconditionFailure("it needs level 7") }
+    func subscribePrefix(_ prefix: RoomName) -> Bool { preconditionFailure("it needs level 7") }
+    func unsubscribePrefix(_ prefix: RoomName) { preconditionFailure("it needs level 7") }
 
     func perform(_ token: RequestToken, _ operation: RoomOperation) {
         operations.append(operation)

@@ -178,14 +178,14 @@ struct HTTPTests {
         }
     }
 
-    @Test("skip_history is refused with its reason where a room keeps messages, and granted where it keeps none")
+    @Test("below level 7, skip_history is refused with its reason, unless the room keeps no messages")
     func skippedHistory() async throws {
         let node = try await TestNode.start()
         func publish(_ room: String) throws -> (status: Int, body: String, head: String) {
             try ask(node, post("", "{\"channel\":\"\(room)\",\"data\":1,\"skip_history\":true}"))
         }
         let kept = try publish("a")
-        #expect(kept.status == 400 && kept.body.contains("108") && kept.body.contains("this room keeps every message"))
+        #expect(kept.status == 400 && kept.body.contains("108") && kept.body.contains("until all nodes run"))
         #expect(try publish("live:a").status == 200)
         await node.stop()
     }

@@ -27,15 +27,20 @@ import Tokens
 
     @Test("a member of a result is reported as unsupported if ignoring it would allow more than the backend meant")
     func unsupportedMembers() throws {
-        let cases: [(Hook, name: String, value: String)] = [
-            (.subscribe, "server_tags_filter", #"{"key":"team","cmp":"eq","val":"a"}"#),
-            (.subRefresh, "server_tags_filter", #""team == a""#),
-            (.publish, "key_mode", #""if_new""#), (.publish, "skip_history", "true"), (.publish, "version", "1"),
-        ]
-        for (hook, name, value) in cases {
-            let result = try BackendAnswer.read(Array(#"{"result":{"\#(name)":\#(value)}}"#.utf8), at: hook)
-            #expect(result.unsupported == [name])
+        let result = try BackendAnswer.read(Array(#"{"result":{"key_mode":"if_new"}}"#.utf8), at: .publish)
+        #expect(result.unsupported == ["key_mode"])
+    }
+
+    @Test(
+        "a hook's filter is obeyed, and one that cannot be read fails the hook",
+        arguments: [Hook.subscribe, .subRefresh, .refresh]
+    )
+    func filters(hook: Hook) throws {
+        func read(_ filter: String) throws -> HookResult {
+            try BackendAnswer.read(Array(#"{"result":{"server_tags_filter":\#(filter)}}"#.utf8), at: hook)
         }
+        #expect(try read(#"{"key":"team","cmp":"eq","val":"a"}"#).details.filter != nil)
+        #expect(throws: ConnectRefusal.self) { try read(#""team == a""#) }
     }
 
     @Test("a connect hook's subs hide the client, and admit nobody with a restriction that cannot be obeyed")

@@ -333,9 +333,12 @@ import Testing
             #""override":{"presence":{"value":true},"join_leave":{"value":false}}"#,
         ]
         for text in hiding.flatMap(tokens) { #expect(try claims(text).details[RoomName("a")]?.isHidden == true) }
+        for text in tokens(filter) { #expect(try claims(text).details[RoomName("a")]?.filter != nil) }
+        #expect(try claims("{\(filter)}").filter != nil)
         let refused =
-            [filter, #""server_tags_filter":[{"key":"a"}]"#, #""override":"hidden""#].flatMap(tokens) + [
-                "{\(filter)}", "{\(hiding[0])}", #"{"subs":{"a":{"expire_at":1800000000}}}"#,
+            [#""server_tags_filter":[{"key":"a"}]"#, #""override":"hidden""#].flatMap(tokens) + [
+                "{\(hiding[0])}", #"{"subs":{"a":{"expire_at":1800000000}}}"#,
+                #"{"caps":[{"channels":["a.*"],"match":"regex","allow":["sub"],\#(filter)}]}"#,
                 #"{"subs":{"a":{\#(filter),\#(filter)}}}"#,
             ]
         for text in refused { #expect(throws: TokenRefusal.self, "\(text)") { try claims(text) } }

@@ -177,7 +177,7 @@ final class ReplicaReads {
     static func mayFollowWrite(_ directive: EdgeDirective) -> Bool {
         switch directive {
         case .broadcast, .publications, .patternMessage, .history, .gap, .dropped, .keysChanged, .served: true
-        case .subscribed, .patternSubscribed: true
+        case .subscribed, .patternSubscribed, .prefix: true
         case .published, .received, .keys, .channels, .resubscribe, .stranded: false
         case .presenceChanged, .presenceAnswered, .roster: false
         }

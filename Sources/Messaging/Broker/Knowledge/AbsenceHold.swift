@@ -58,7 +58,8 @@ final class AbsenceHold {
         messages.append(message)
         bytes += 128
         switch message {
-        case .publications(_, _, let publications), .patternPublications(_, let publications):
+        case .publications(_, _, let publications), .patternPublications(_, let publications),
+            .prefix(.publications(_, _, let publications)):
             for publication in publications { bytes += publication.body.count }
         default: break
         }

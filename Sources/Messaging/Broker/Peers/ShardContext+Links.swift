@@ -5,7 +5,7 @@ import Raft
 
 /// How messages reach the links to other nodes.
 extension ShardContext {
-    /// Sends a message to another node, unless it has to give way on a full link.
+    /// Sends a message to another node, unless it has to give way on a full link. That counts in `messagesShed`.
     func transmit(_ message: PeerMessage, to node: NodeID) {
         let waiting = links.bytesWaiting(for: node)
         guard waiting > settings.link.replies else { return encode(message, for: node) }

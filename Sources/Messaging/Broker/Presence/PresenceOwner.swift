@@ -1,5 +1,6 @@
 import Hubs
 import PeerProtocol
+import Placement
 import Primitives
 import Rooms
 
@@ -21,6 +22,8 @@ final class PresenceOwner {
         var isKnown = false
         var feed = PresenceFeed<PresenceNews>()
         var watched: Set<RoomName> = []
+        /// The node has a replica, so it may be the next owner. It is told of the users of all rooms with a delay.
+        var isHeir = false
         /// What the node has asked for while other nodes were not known yet.
         var held: [PresenceReport] = []
 
@@ -35,7 +38,7 @@ final class PresenceOwner {
             call += 1
             callAt = .zero
             feed = PresenceFeed()
-            watched = []
+            (watched, isHeir) = ([], false)
             held = []
         }
     }
@@ -43,7 +46,12 @@ final class PresenceOwner {
     private let partition: PartitionID
     private let context: ShardContext
     private var lines: [Line] = []
+    /// The connections.
     private var rosters: [RoomName: Roster] = [:]
+    private var users = UserRosters()
+    /// The lists cannot follow a change of delays, so the room's owner then replaces this object.
+    private let namespaces: NamespaceTable
+    private let hasDelays: Bool
     /// Until when the owner waits for nodes that are alive and still do not answer. Nil once it tells what it knows.
     private var gathersUntil: Instant?
     /// The number of members in all rooms.
@@ -52,13 +60,33 @@ final class PresenceOwner {
     init(_ partition: PartitionID, _ context: ShardContext) {
         self.partition = partition
         self.context = context
+        namespaces = context.shared.namespaces
+        hasDelays = !namespaces.leaveDelays.isEmpty
         gathersUntil = context.now + context.settings.presenceGrace * 2
+        for (room, user) in context.relays[rooms: partition]?.inheritedUsers ?? [] {
+            let delay = namespaces.leaveDelay(in: room)
+            if delay > .zero { users.inherit(user, in: room, until: context.now + delay) }
+        }
+    }
+
+    var hasOtherDelays: Bool { namespaces.leaveDelays != context.shared.namespaces.leaveDelays }
+
+    /// The members as clients see them.
+    private func shown(in room: RoomName) -> Roster? { users[room] ?? rosters[room] }
+
+    func counts(in room: RoomName) -> (clients: UInt64, users: UInt64) {
+        shown(in: room).map { (UInt64($0.count), UInt64($0.userCount)) } ?? (0, 0)
     }
 
     // MARK: Nodes
 
     func tick() {
         review()
+        if gathersUntil == nil {
+            for user in users.takeLeavers(at: context.now) {
+                announce(.left(user.room, id: user.id), ofDelayed: user.room)
+            }
+        }
         for line in lines { flush(line) }
     }
 
@@ -76,15 +104,27 @@ final class PresenceOwner {
         addLine(to: context.settings.node)
         for member in context.control.members { addLine(to: member.id) }
         // A node that cannot keep up with the changes gets the lists again, which are shorter.
-        for line in lines where line.feed.count + line.held.count > context.settings.presenceQueueMax + 2 * memberCount
-        {
-            line.restartCall()
-        }
+        let queueMax = context.settings.presenceQueueMax + 2 * (memberCount + users.count)
+        for line in lines where line.feed.count + line.held.count > queueMax { line.restartCall() }
+        if hasDelays { reviewHeirs() }
         guard let end = gathersUntil, end <= context.now || lines.allSatisfy(\.isKnown) else { return }
         gathersUntil = nil
         for line in lines {
             for request in line.held { take(request, from: line) }
             line.held = []
+        }
+    }
+
+    private func reviewHeirs() {
+        let replicas = context.control.placement?.replicas(of: partition) ?? []
+        for line in lines where line.isHeir != replicas.contains(line.node) {
+            // A new call makes a former heir forget the users.
+            guard !line.isHeir else {
+                line.restartCall()
+                continue
+            }
+            line.isHeir = true
+            for (room, user) in users.all { line.feed.append(.joined(room, user)) }
         }
     }
 
@@ -140,7 +180,13 @@ final class PresenceOwner {
         case .joined(let room, let member):
             let former = rosters[room, default: Roster()].set(member, call: line.call)
             if former == nil { memberCount += 1 }
-            if former != member { announce(.joined(room, member), in: room) }
+            guard former != member else { return }
+            guard namespaces.leaveDelay(in: room) > .zero else { return announce(.joined(room, member), in: room) }
+            // A Pusher client can come back to a room as another user.
+            if let former, former.user != member.user { noteLeave(of: former, from: room) }
+            if let user = users.join(member, in: room, isNew: former?.user != member.user) {
+                announce(.joined(room, user), ofDelayed: room)
+            }
         case .left(let room, let id): remove(id, from: room)
         case .whole:
             line.isKnown = true
@@ -151,16 +197,24 @@ final class PresenceOwner {
             list(room, for: line)
         case .unwatch(let room): line.watched.remove(room)
         case .question(let token, let query):
-            let page = rosters[query.room]?.page(from: query.from, limit: query.limit, bytes: query.bytes)
+            let page = shown(in: query.room)?.page(from: query.from, limit: query.limit, bytes: query.bytes)
             line.feed.append(.answer(token: token, page ?? PresencePage()), isPressing: true)
         }
     }
 
     private func remove(_ id: UInt64, from room: RoomName) {
-        guard rosters[room]?.remove(id) == true else { return }
+        guard let member = rosters[room]?.remove(id) else { return }
         memberCount -= 1
         if rosters[room]?.count == 0 { rosters[room] = nil }
-        announce(.left(room, id: id), in: room)
+        noteLeave(of: member, from: room)
+    }
+
+    private func noteLeave(of member: PresenceMember, from room: RoomName) {
+        let delay = namespaces.leaveDelay(in: room)
+        guard delay > .zero else { return announce(.left(room, id: member.id), in: room) }
+        if let id = users.leave(member, from: room, until: context.now + delay) {
+            announce(.left(room, id: id), ofDelayed: room)
+        }
     }
 
     /// A lost node has members in all partitions, so they leave within the shard's budget.
@@ -193,8 +247,12 @@ final class PresenceOwner {
         for line in lines where line.watched.contains(room) { line.feed.append(news) }
     }
 
+    private func announce(_ news: PresenceNews, ofDelayed room: RoomName) {
+        for line in lines where line.isHeir || line.watched.contains(room) { line.feed.append(news) }
+    }
+
     private func list(_ room: RoomName, for line: Line) {
-        let roster = rosters[room] ?? Roster()
+        let roster = shown(in: room) ?? Roster()
         var from: UInt64? = 0
         var isFirst = true
         while let start = from {

@@ -1,5 +1,6 @@
 import Hubs
 import PeerProtocol
+import Placement
 import Primitives
 import Rooms
 
@@ -25,6 +26,8 @@ final class PresenceRelay {
     /// The number of members and watched rooms.
     private var size = 0
     private var questions = PresenceQuestions()
+    /// The users of the rooms whose leaves are delayed, by room and id, in case this node is the next owner.
+    private var users: [UserRosters.Key: PresenceMember] = [:]
     /// Until then, a question that runs out of time has waited behind others, and not for an owner that has stopped.
     private var answeringUntil = Instant.zero
 
@@ -38,6 +41,12 @@ final class PresenceRelay {
     init(_ relay: Relay) {
         self.relay = relay
         context = relay.context
+    }
+
+    var inheritedUsers: [(room: RoomName, user: PresenceMember)] {
+        users.map { (room: $0.key.room, user: $0.value) }.sorted {
+            $0.room == $1.room ? $0.user.id < $1.user.id : RoomName.precedes($0.room, $1.room)
+        }
     }
 
     // MARK: Hubs
@@ -172,12 +181,17 @@ final class PresenceRelay {
         }
         feed.append(.whole, isPressing: true)
         for (name, room) in sorted where room.view != nil { feed.append(.watch(name)) }
-        self.call = call
+        (self.call, users) = (call, [:])
         self.feed = feed
         questions.restart()
     }
 
     // MARK: News
+
+    /// Only such a node is told of every leave.
+    private var isReplica: Bool {
+        context.control.placement?.replicas(of: relay.partition).contains(context.settings.node) == true
+    }
 
     private func take(_ news: [PresenceNews]) {
         var changed: [(name: RoomName, room: Room)] = []
@@ -197,8 +211,12 @@ final class PresenceRelay {
         }
         for item in news {
             switch item {
-            case .joined(let name, let member): change(name) { $0.view?.join(member) }
-            case .left(let name, let id): change(name) { $0.view?.leave(id) }
+            case .joined(let name, let member):
+                if member.isUser, isReplica { users[UserRosters.Key(room: name.compacted(), id: member.id)] = member }
+                change(name) { $0.view?.join(member) }
+            case .left(let name, let id):
+                if !users.isEmpty { users[UserRosters.Key(room: name, id: id)] = nil }
+                change(name) { $0.view?.leave(id) }
             case .list(let name, let part, let isFirst, let isLast):
                 change(name) { $0.view?.take(part, isFirst: isFirst, isLast: isLast) }
                 guard isLast, rooms[name]?.newcomers.isEmpty == false else { continue }

@@ -24,6 +24,8 @@ struct Roster {
     private var users: [User: UInt32] = [:]
     private(set) var count = 0
 
+    var userCount: Int { users.count }
+
     /// Adds a member, or replaces the one with its id and returns that.
     mutating func set(_ member: PresenceMember, call: UInt64) -> PresenceMember? {
         let row = Row(member: member, call: call)
@@ -50,19 +52,20 @@ struct Roster {
         return nil
     }
 
-    /// Returns false if there is no such member.
-    mutating func remove(_ id: UInt64) -> Bool {
-        guard !runs.isEmpty else { return false }
+    /// Returns nil if there is no such member.
+    mutating func remove(_ id: UInt64) -> PresenceMember? {
+        guard !runs.isEmpty else { return nil }
         let (run, index) = position(of: id)
-        guard index < runs[run].count, runs[run][index].member.id == id else { return false }
-        subtract(fromCounts: runs[run].remove(at: index).member)
+        guard index < runs[run].count, runs[run][index].member.id == id else { return nil }
+        let member = runs[run].remove(at: index).member
+        subtract(fromCounts: member)
         if runs[run].isEmpty {
             runs.remove(at: run)
         } else if runs[run].count * 4 < runs[run].capacity {
             // A room that was large once does not keep the memory.
             runs[run] = runs[run].map { $0 }
         }
-        return true
+        return member
     }
 
     /// The call in which a member was last reported, or nil if there is no such member.

@@ -39,19 +39,39 @@ final class Audience {
 
     var roomNames: Dictionary<RoomName, some Any>.Keys { rooms.keys }
 
-    var isEmpty: Bool { rooms.isEmpty && !hasPatterns }
-    private var hasPatterns: Bool { patterns.indices.contains { !patterns[$0].list.isEmpty } }
+    /// Whether only the rooms that pass `isUnderPrefix` have subscribers.
+    var hasOnlyPrefixes: Bool { rooms.isEmpty && !hasPatterns }
+    private var hasPatterns: Bool { patterns.indices.contains { !patterns[$0].list.rows.isEmpty } }
+
+    /// The nodes that subscribe to any prefix.
+    var nodesWithPrefixes: [NodeID] { patterns.filter { !$0.list.prefixes.isEmpty }.map(\.node) }
+
+    var mayHavePrefixes: Bool { !patterns.isEmpty }
+
+    func isUnderPrefix(_ room: RoomName) -> Bool {
+        for row in patterns.indices where patterns[row].list.prefixes.matches(room) { return true }
+        return false
+    }
+
+    func nodes(withPrefixOf room: RoomName) -> [NodeID] {
+        isUnderPrefix(room) && !room.isHidden ? patterns.filter { $0.list.prefixes.matches(room) }.map(\.node) : []
+    }
 
     func hasListeners(_ room: RoomName) -> Bool { rooms.index(forKey: room) != nil }
 
     /// Whether any of the room's subscribers may have a position.
     func hasPositions(in room: RoomName) -> Bool { rooms[room]?.contains { !$0.onlyListens } ?? false }
 
-    /// Returns the nodes that a message of the room is sent to, and the total number of subscribers there.
+    /// Returns the nodes that a message of the room is sent to, and the total number of subscribers there. Those of
+    /// prefixes do not count, because they may not be allowed to read the room.
     func listeners(to room: RoomName) -> (nodes: Nodes, receivers: Int) {
         var nodes = Nodes(rows: rooms[room] ?? ShortList())
         var receivers = 0
         for row in nodes.rows.indices { receivers += Int(nodes.rows[row].subscribers) }
+        guard !patterns.isEmpty else { return (nodes, receivers) }
+        for node in self.nodes(withPrefixOf: room) where !nodes.contains(node) {
+            nodes.rows.append(Listeners(node: node, subscribers: 0, onlyListens: true))
+        }
         guard hasPatterns, !room.isHidden else { return (nodes, receivers) }
         let channel = names.channel(of: room)
         for (node, _, patterns) in patterns {

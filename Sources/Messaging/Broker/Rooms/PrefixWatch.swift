@@ -1,4 +1,5 @@
 import Hubs
+import PeerProtocol
 import Primitives
 import Rooms
 
@@ -61,6 +62,13 @@ package final class PrefixWatch {
         }
     }
 
+    /// The room's cursor goes into the log before its first message, so that no burst can outrun it.
+    fileprivate func expect(_ room: RoomName) {
+        guard context.hub.acceptsOperations, matches(room), !listed.contains(room) else { return }
+        list(room, from: 1)
+        hold(room, from: 1)
+    }
+
     private func list(_ room: RoomName, from offset: UInt64) {
         listed.insert(room)
         written.append((room, offset))
@@ -95,6 +103,16 @@ package final class PrefixWatch {
         let head = owner.withState { $0.head(of: room) }
         let position = Position(epoch: head.epoch, offset: cursor ?? min(head.first, offset) - 1)
         owner.cursors.receive([CursorUpdate(room: room, consumer: consumer, position: position, details: details)])
+    }
+}
+
+extension RoomOwner {
+    @inline(never) func holdNewRooms(of message: PublishStream) {
+        guard memoryPressure == .normal else { return }
+        for command in message.commands {
+            guard let room = withState({ $0.newRoom(of: command) })?.compacted() else { continue }
+            for watch in context.prefixWatches { watch.expect(room) }
+        }
     }
 }
 

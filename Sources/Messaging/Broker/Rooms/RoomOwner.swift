@@ -9,7 +9,7 @@ final class RoomOwner: Owner {
     /// A read that waits for a majority.
     private enum Read {
         case history(FetchRequest)
-        case table(TableQuery, token: UInt64)
+        case page(ChannelQuery, token: UInt64)
         case offers(round: UInt64)
     }
 
@@ -52,8 +52,8 @@ final class RoomOwner: Owner {
     private var writtenKeyLimit: Int?
     /// When to look for expired data next.
     private var nextMaintenance = Instant.zero
-    /// Questions about subscribers that wait for the roll call.
-    private var earlyQueries: [(query: ChannelQuery, token: UInt64, node: NodeID)] = []
+    private var subscriberQueries = SubscriberQueries()
+    var prefixFeed = PrefixFeed()
     /// True if `effects` are those of a former owner's entries, whose messages that owner may have sent already.
     private var hasInheritedEffects = false
     /// The effects of the entries that are being applied. `EntryApplier` lends the buffer.
@@ -92,7 +92,7 @@ final class RoomOwner: Owner {
             data: entry.data,
             into: &effects,
             needsEffects: isLeader,
-            mayHaveReaders: isRead && !(audience.isEmpty && expectedReaders.isEmpty(at: now))
+            mayHaveReaders: isRead && !(audience.hasOnlyPrefixes && expectedReaders.isEmpty(at: now))
         ) { room in
             audience.hasListeners(room) || expectedReaders.contains(room, at: now)
         }
@@ -107,10 +107,10 @@ final class RoomOwner: Owner {
 
     override var isBegun: Bool { state.epochSeed != 0 && !isInDoubt }
 
-    /// What all replicas can read. A partition with plain channels proves the feature level, which a starting node may
-    /// not know yet.
+    /// What all replicas can read. A partition's namespaces can prove the feature level, which a starting node may not
+    /// know yet.
     private var namespaces: NamespaceTable {
-        let isProven = state.namespaces?.hasPlainChannels == true
+        let isProven = state.namespaces?.needsLevel7 == true
         return isProven ? context.shared.namespaces : context.shared.namespaces.limited(to: context.featureLevel)
     }
 
@@ -127,6 +127,7 @@ final class RoomOwner: Owner {
     }
 
     override func settingsChanged() {
+        if presence?.hasOtherDelays == true { presence = PresenceOwner(partition, context) }
         // A former change may still be on its way through the log.
         let wanted = namespaces
         guard acceptsWrites, (configured ?? state.namespaces) != wanted else { return }
@@ -155,7 +156,7 @@ final class RoomOwner: Owner {
     override func ended() {
         writesStopped()
         presence = nil
-        earlyQueries = []
+        (subscriberQueries, prefixFeed) = (SubscriberQueries(), PrefixFeed())
         audience = Audience(context.settings.channelNames)
         cursors.ownershipEnded()
         reads = ConfirmedReads()
@@ -190,6 +191,7 @@ final class RoomOwner: Owner {
     }
 
     override func historyWasReset() {
+        for node in audience.nodesWithPrefixes { context.send(.prefixesMissed(partition), to: node) }
         // An empty list makes a relay register again.
         for room in audience.roomNames.sorted(by: RoomName.precedes) {
             send([], of: room, epoch: withState { $0.head(of: room).epoch }, to: audience.listeners(to: room).nodes)
@@ -207,7 +209,7 @@ final class RoomOwner: Owner {
 
     override func didRegister(_ node: NodeID) {
         audience.removeUnconfirmed(of: node)
-        answerEarlyQueries()
+        answerSubscriberQueries()
     }
 
     override func cleanUpEndedRuns() {
@@ -263,6 +265,7 @@ final class RoomOwner: Owner {
 
     override func take(_ message: PublishStream) {
         cleaner.makeSpace(for: message.commands.count)
+        if !context.prefixWatches.isEmpty { holdNewRooms(of: message) }
         intake.take(message)
     }
 
@@ -282,7 +285,9 @@ final class RoomOwner: Owner {
             for watch in context.prefixWatches where acceptsWrites { watch.note(effects.listed) }
         }
         var results = OutgoingResults(of: partition, context)
-        let needsRooms = !audience.isEmpty || context.roomInvalidator != nil
+        let (needsRooms, mayNeedRooms) = (
+            !audience.hasOnlyPrefixes || context.roomInvalidator != nil, audience.mayHavePrefixes
+        )
         var changedStreams: [(room: RoomName, epoch: UInt64)] = []
         /// Returns the number of subscribers.
         @inline(__always)
@@ -294,7 +299,8 @@ final class RoomOwner: Owner {
             context.counters.publishesAccepted += 1
             context.busyNames.sample(room(), partition)
             if context.hub.observer != nil { notifyObserver(of: publication(), in: room(), epoch: epoch) }
-            return needsRooms ? outgoing.add(publication(), in: room(), epoch: epoch, audience) : 0
+            guard needsRooms || mayNeedRooms && audience.isUnderPrefix(room()) else { return 0 }
+            return outgoing.add(publication(), in: room(), epoch: epoch, audience)
         }
         let count = effects.count
         effects.listed.drain { effect in
@@ -323,6 +329,7 @@ final class RoomOwner: Owner {
                     changedStreams.append((room, epoch))
                 }
             case .cursorsMoved: break
+            case .marked(let room, let user): prefixFeed.noteMarker(of: user, in: room, audience)
             }
         }
         for append in effects.appends {
@@ -341,6 +348,7 @@ final class RoomOwner: Owner {
         outgoing.drain { row in
             if !isInherited { send(row.publications, of: row.name, epoch: row.epoch, to: row.nodes) }
         }
+        if prefixFeed.hasMarkers { sendMarkers() }
         // An empty list makes a relay register again, which wakes the stream's readers on its node.
         for (room, epoch) in changedStreams { send([], of: room, epoch: epoch, to: audience.listeners(to: room).nodes) }
         if !offers.isEmpty { offers.advance() }
@@ -353,7 +361,7 @@ final class RoomOwner: Owner {
             if nodes[row] == context.settings.node {
                 context.relays[rooms: partition]?.receive(room, epoch, publications, from: nodes[row])
             } else {
-                context.transmit(.publications(partition, room, epoch: epoch, publications), to: nodes[row])
+                sendNotingLoss(.publications(partition, room, epoch: epoch, publications), to: nodes[row])
             }
         }
     }
@@ -432,29 +440,24 @@ final class RoomOwner: Owner {
     /// Whether the nodes have registered their subscribers, or have had enough time for it.
     private var knowsSubscribers: Bool { rollCall.age >= context.settings.degradedAfter || rollCall.coversLiveMembers }
 
-    private func answerEarlyQueries() {
-        guard !earlyQueries.isEmpty, knowsSubscribers else { return }
-        for row in exchange(&earlyQueries, with: []) { receive(row.query, token: row.token, from: row.node) }
+    private func answerSubscriberQueries() {
+        guard !subscriberQueries.isEmpty, knowsSubscribers else { return }
+        for (reply, token, node) in subscriberQueries.takeAnswers(audience) {
+            context.send(.channelReply(partition, token: token, reply), to: node)
+        }
     }
 
     func receive(_ query: ChannelQuery, token: UInt64, from node: NodeID) {
-        let reply: ChannelReply
         switch query {
-        case .names where !knowsSubscribers, .counts where !knowsSubscribers, .patterns where !knowsSubscribers:
+        case .names, .counts, .patterns:
+            subscriberQueries.add(query, token: token, from: node, limit: context.settings.pendingFetches)
+            answerSubscriberQueries()
+        case .scheduled: _ = sendPage(for: query, token: token, to: node)
+        case .unread where isKnownCurrent: perform(.replies) { [self] in sendPage(for: query, token: token, to: node) }
+        case .table, .unread:
             // The relay asks again if it gets no answer.
-            if earlyQueries.count < context.settings.pendingFetches { earlyQueries.append((query, token, node)) }
-            return
-        case .names(let glob): reply = .names(audience.rooms(matching: glob))
-        case .counts(let rooms): reply = .counts(rooms.map { audience.subscribers(of: $0) })
-        case .patterns: reply = .patterns(audience.allPatterns)
-        case .scheduled(let room, let place, let limit):
-            reply = .scheduled(withState { $0.scheduled(in: room, after: place, limit: limit) })
-        case .table(let query):
-            // The relay asks again if it gets no answer.
-            if reads.count < context.settings.pendingFetches { _ = confirm(.table(query, token: token), for: node) }
-            return
+            if reads.count < context.settings.pendingFetches { _ = confirm(.page(query, token: token), for: node) }
         }
-        context.send(.channelReply(partition, token: token, reply), to: node)
     }
 
     // MARK: Tables
@@ -541,12 +544,8 @@ final class RoomOwner: Owner {
             switch read {
             case .history(let request): answer(request, to: node)
             case .offers(let round): offers.noteConfirmed(round: round)
-            case .table(let query, let token):
-                perform(.replies) { [self] in
-                    let page = withState { $0.page(query, at: max($0.now, context.wall)) }
-                    context.send(.channelReply(partition, token: token, .table(page)), to: node)
-                    return WorkBudget.units(replying: page.publications)
-                }
+            case .page(let query, let token):
+                perform(.replies) { [self] in sendPage(for: query, token: token, to: node) }
             }
         }
     }
@@ -643,13 +642,15 @@ final class RoomOwner: Owner {
     }
 
     override var needsEveryTick: Bool {
-        super.needsEveryTick || presence != nil || needsTicks || cleaner.hasMoreExpired || !earlyQueries.isEmpty
+        super.needsEveryTick || presence != nil || needsTicks || cleaner.hasMoreExpired || prefixFeed.needsTick
+            || !subscriberQueries.isEmpty
             || withState { $0.hasUnflushedRows } || hasDeadline(by: time + 2 * TickList.roundInterval.milliseconds)
     }
 
     override func housekeep() {
         presence?.tick()
-        answerEarlyQueries()
+        announceLosses()
+        answerSubscriberQueries()
         offers.advance()
         if acceptsWrites, exchange(&hasProvisionalEpochs, with: false) { historyWasReset() }
         if withState({ $0.mayHaveChanges }) { advanceFolds() }

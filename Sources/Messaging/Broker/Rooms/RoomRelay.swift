@@ -30,6 +30,8 @@ final class RoomRelay: Relay {
         /// Answered when the owner has noted this node's patterns. If the request is repeated, it contains all patterns
         /// at that time.
         case patterns(hub: Int, token: UInt64)
+        /// The same, after the owner may have lacked the prefixes. Their subscribers are told once it has them again.
+        case prefixes
         case announce(hub: Int, RequestToken)
         /// The next owner gets only an inquiry about it.
         case offer(Offer)
@@ -97,6 +99,7 @@ final class RoomRelay: Relay {
         for token in requests.tokens {
             if let question = requests[token], !question.isRegistration, !question.isSentOnce { send(request: token) }
         }
+        renewPrefixes()
     }
 
     /// Fails the messages that were sent to a former owner. Those that are still held will go to the next one.
@@ -335,12 +338,10 @@ final class RoomRelay: Relay {
     private func deliverHere(_ room: RoomName, _ body: ArraySlice<UInt8>) -> Int {
         let publications = [Publication(offset: 0, timestamp: context.wall, body: body)]
         rooms.forward(room, epoch: 0, publications)
-        forwardToPatterns(room, publications)
-        var receivers = Int(rooms.subscribers(of: room))
+        forwardToPatterns(room, epoch: 0, publications)
+        let receivers = Int(rooms.subscribers(of: room))
         guard !patterns.isEmpty, !room.isHidden else { return receivers }
-        let channel = context.settings.channelNames.channel(of: room)
-        for row in patterns.all where row.pattern.matches(channel) { receivers += Int(row.count) }
-        return receivers
+        return receivers + patterns.subscribers(matching: context.settings.channelNames.channel(of: room))
     }
 
     // MARK: Rooms
@@ -366,7 +367,7 @@ final class RoomRelay: Relay {
         guard owner == node else { return }
         // Like Redis: subscribers of the channel come first, then those of matching patterns.
         rooms.receive(name, epoch, publications)
-        forwardToPatterns(name, publications)
+        forwardToPatterns(name, epoch: epoch, publications)
     }
 
     // MARK: Requests
@@ -438,7 +439,7 @@ final class RoomRelay: Relay {
             let count = SubscriberCount(room: name, count: UInt32(clamping: rooms.subscribers(of: name)))
             context.send(.subscribers(partition, token: token, [count]), to: owner)
         case .receipt: context.send(.subscribers(partition, token: token, []), to: owner)
-        case .patterns: send(.patternChanges(partition, token: token, patterns.whole(at: now)))
+        case .patterns, .prefixes: send(.patternChanges(partition, token: token, patterns.whole(at: now)))
         case .registration, .announce, .offer: assertionFailure("it is sent only once")
         case .channels(let query, _, _): context.send(.channelQuery(partition, token: token, query), to: owner)
         }
@@ -515,10 +516,14 @@ final class RoomRelay: Relay {
         case .counts(_, let hub, let number), .patterns(let hub, let number):
             // There is no owner that counts. The subscription begins anyway, and is registered with the next owner.
             context.notify(.counted(token: number), to: hub)
+            if case .patterns = question { renewPrefixes() }
+        case .prefixes: renewPrefixes()
         }
     }
 
     // MARK: Subscribers and patterns
+
+    var inheritedUsers: [(room: RoomName, user: PresenceMember)] { presence?.inheritedUsers ?? [] }
 
     var neededPresence: PresenceRelay {
         let made = presence ?? PresenceRelay(self)
@@ -545,12 +550,24 @@ final class RoomRelay: Relay {
         send(.patternChanges(partition, token: request, told))
     }
 
-    private func forwardToPatterns(_ name: RoomName, _ publications: [Publication]) {
+    /// Without an owner, `ownerFound` does it.
+    private func renewPrefixes() { if owner != nil, patterns.hasPrefixes { ask(.prefixes) } }
+
+    private func forwardToPatterns(_ name: RoomName, epoch: UInt64, _ publications: [Publication]) {
         guard !patterns.isEmpty, !name.isHidden, !publications.isEmpty else { return }
-        let channel = context.settings.channelNames.channel(of: name)
-        for hub in patterns.hubs(matching: channel) {
+        for hub in patterns.hubs(withPrefixOf: name) {
+            context.notify(.prefix(.publications(name, epoch: epoch, publications)), to: hub)
+        }
+        guard patterns.hasGlobs else { return }
+        for hub in patterns.hubs(matching: context.settings.channelNames.channel(of: name)) {
             context.notify(.patternPublications(name, publications), to: hub)
         }
+    }
+
+    /// - Parameter room: nil if the event concerns all prefixes.
+    func receive(_ event: PrefixEvent, about room: RoomName?, from node: NodeID) {
+        guard owner == node else { return }
+        for hub in patterns.hubs(withPrefixOf: room) { context.notify(.prefix(event), to: hub) }
     }
 
     func ask(_ query: ChannelQuery, hub: Int, token: UInt64) {
@@ -580,6 +597,7 @@ final class RoomRelay: Relay {
         case (.channels(_, RoomRelay.ownHub, _)?, .channels(.table(let page))): lifecycle?.read(page)
         case (.channels(_, let hub, let number)?, .channels(let reply)):
             context.notify(.channelReply(token: number, partition, .success(reply)), to: hub)
+        case (.prefixes?, .noted): receive(.missed, about: nil, from: node)
         case (.receipt?, .noted): endReceiptWait()
         case (nil, .noted): return cursors.noteReceipt(token)
         default: return

@@ -66,6 +66,7 @@ package struct LinkLimits: Sendable {
         case .keyReadReply(var reply) where bytes >= smallPayload:
             reply.status = .busy
             return .replace(.keyReadReply(reply))
+        case .marked where waiting > publications: return .drop
         case .channelReply where bytes >= smallPayload && waiting > publications: return .drop
         default: return .send
         }
@@ -86,6 +87,8 @@ extension PeerMessage {
         case .fetched(let reply): return lane() == .bulk ? 0 : size(reply.publications)
         case .channelReply(_, _, .table(let page)): return size(page.publications)
         case .channelReply(_, _, .scheduled(let page)): return page.messages.reduce(0) { $0 + $1.body.count }
+        case .channelReply(_, _, .unread(let page)): return page.weight
+        case .marked(_, _, let summary): return summary.room.count + summary.byTags.weight
         case .keyResults(let message): return message.results.reduce(0) { $0 + $1.outcome.byteCount }
         case .keyServed(let message): return message.replies.reduce(0) { $0 + $1.bytes.count }
         case .keyRead(let read): return read.batch.count

@@ -143,6 +143,9 @@ final class MessageRouter {
         case .fetched(let reply): context.relays[rooms: reply.partition]?.receive(reply, from: node)
         case .publications(let partition, let room, let epoch, let publications):
             context.relays[rooms: partition]?.receive(room, epoch, publications, from: node)
+        case .marked(let partition, let user, let summary):
+            context.relays[rooms: partition]?.receive(.marked(user, summary), about: summary.room, from: node)
+        case .prefixesMissed(let partition): context.relays[rooms: partition]?.receive(.missed, about: nil, from: node)
         case .noted(let partition, let token):
             context.relays[rooms: partition]?.receive(.noted, to: token, from: node)
         case .received(let partition, let token, let count):

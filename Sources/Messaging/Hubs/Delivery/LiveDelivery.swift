@@ -71,6 +71,8 @@ final class LiveDelivery {
     /// gets them anyway: it lags whenever its window is full, and goes by offsets, which they do not have.
     private func offer(bestEffort publications: [Publication], to slot: UInt32, in room: HubRoomID) {
         let isConsumer = registry.row(slot, room).flatMap { registry[slot, $0].ackWindow } != nil
+        // These have skipped the history of a room that stays stored.
+        if isConsumer, context.stores(registry[room].name) { return }
         if isConsumer || registry.lag(of: slot, in: room) == 0 {
             context.emit(.publications(registry.session(slot), room, publications))
         } else {

@@ -11,6 +11,7 @@ struct ChannelGathering {
     private var names: [RoomName] = []
     private var globs: [Glob] = []
     private var counts: [UInt64] = []
+    private var unread: UnreadGathering?
     /// The reply to a query about a single room.
     private var page: ChannelReply?
     private var outstanding: Int
@@ -25,6 +26,9 @@ struct ChannelGathering {
         case .patterns: parts = [(PartitionID(0), query)]
         case .scheduled(let room, _, _): parts = [(map.partition(of: room), query)]
         case .table(let table): parts = [(map.partition(of: table.room), query)]
+        case .unread(let whole):
+            let gathering = UnreadGathering(whole, map)
+            (unread, parts) = (gathering, gathering.parts)
         case .counts(let rooms):
             counts = Array(repeating: 0, count: rooms.count)
             var rows: [PartitionID: [RoomName]] = [:]
@@ -42,10 +46,12 @@ struct ChannelGathering {
         case .counts: .counts(counts)
         case .patterns: .patterns(globs)
         case .scheduled, .table: page
+        case .unread: unread.map { .unread($0.page) }
         }
     }
 
-    mutating func merge(_ reply: ChannelReply, from partition: PartitionID) {
+    /// Returns true if it was the last reply.
+    mutating func merge(_ reply: ChannelReply, from partition: PartitionID) -> Bool {
         outstanding -= 1
         switch (reply, query) {
         case (.names(let names), _): self.names += names
@@ -54,7 +60,9 @@ struct ChannelGathering {
             let rows = rooms.indices.filter { map.partition(of: rooms[$0]) == partition }
             for (row, count) in zip(rows, counts) { self.counts[row] = count }
         case (.counts, _): break
+        case (.unread(let part), _): unread?.add(part, from: partition)
         case (.scheduled, _), (.table, _): page = reply
         }
+        return outstanding == 0
     }
 }

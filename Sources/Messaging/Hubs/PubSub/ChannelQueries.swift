@@ -23,13 +23,14 @@ final class ChannelQueries {
     }
 
     func receive(_ result: Result<ChannelReply, RequestError>, from partition: PartitionID, number: UInt64) {
-        guard let token = inFlight[number]?.token else { return }
+        guard let place = inFlight.index(forKey: number) else { return }
         switch result {
         case .success(let reply):
-            inFlight[number]?.merge(reply, from: partition)
-            guard let answer = inFlight[number]?.answer else { return }
-            context.emit(.channels(token, .success(answer)))
-        case .failure(let error): context.emit(.channels(token, .failure(error)))
+            guard inFlight.values[place].merge(reply, from: partition), let gathering = inFlight[number],
+                let answer = gathering.answer
+            else { return }
+            context.emit(.channels(gathering.token, .success(answer)))
+        case .failure(let error): context.emit(.channels(inFlight.values[place].token, .failure(error)))
         }
         inFlight[number] = nil
     }

@@ -1,7 +1,8 @@
 import Primitives
 import Rooms
 
-/// The patterns that a hub's sessions subscribe to, and the requests that wait until all owners know them.
+/// The patterns or the prefixes that a hub's sessions subscribe to, and the requests that wait until all owners know
+/// them.
 final class PatternSubscriptions {
     private typealias Request = (token: RequestToken, pattern: Glob)
 
@@ -15,6 +16,7 @@ final class PatternSubscriptions {
 
     private let context: HubContext
     private let router: RequestRouter
+    private let arePrefixes: Bool
     private var counts: [Glob: UInt32] = [:]
     /// The patterns whose subscriber counts have changed since the last `flush`, in order.
     private var changed: [Glob] = []
@@ -27,14 +29,19 @@ final class PatternSubscriptions {
 
     var all: Dictionary<Glob, UInt32>.Keys { counts.keys }
 
-    init(context: HubContext, router: RequestRouter) {
+    /// Each prefix takes memory in every partition.
+    private static let prefixesMax = 32_768
+
+    init(context: HubContext, router: RequestRouter, arePrefixes: Bool = false) {
+        self.arePrefixes = arePrefixes
         self.context = context
         self.router = router
     }
 
     /// Returns false if the limit on distinct patterns is reached.
     func subscribe(_ token: RequestToken, to pattern: Glob) -> Bool {
-        guard counts.count < context.settings.maxPatterns || counts[pattern] != nil else { return false }
+        let limit = arePrefixes ? PatternSubscriptions.prefixesMax : context.settings.maxPatterns
+        guard counts.count < limit || counts[pattern] != nil else { return false }
         if counts[pattern] == nil { changedPatterns?.append(pattern) }
         counts[pattern, default: 0] += 1
         requests.append((token, pattern))
@@ -63,7 +70,7 @@ final class PatternSubscriptions {
             batches[number] = Batch(requests: requests, partitions: partitions, deadline: context.requestDeadline)
             requests.removeAll()
         }
-        let updates = changed.map { PatternCount(pattern: $0, count: counts[$0] ?? 0) }
+        let updates = changed.map { PatternCount(pattern: $0, count: counts[$0] ?? 0, isPrefix: arePrefixes) }
         changed.removeAll(keepingCapacity: updates.count <= 64)
         changedSet.removeAll(keepingCapacity: updates.count <= 64)
         for index in 0..<partitions {
@@ -75,7 +82,11 @@ final class PatternSubscriptions {
     /// One partition's owner has recorded the patterns. Each owner confirms a batch once.
     func confirm(_ number: UInt64) {
         guard let remaining = batches[number]?.partitions else { return }
-        if remaining == 1 { finish(number) } else { batches[number]?.partitions = remaining - 1 }
+        guard remaining == 1, let batch = batches.removeValue(forKey: number) else {
+            batches[number]?.partitions = remaining - 1
+            return
+        }
+        if batch.requests.isEmpty { context.emit(.prefix(.missed)) } else { start(batch.requests) }
     }
 
     /// Starts the subscriptions that have waited too long. One unreachable owner must not prevent delivery from the
@@ -83,12 +94,19 @@ final class PatternSubscriptions {
     func finishOverdue() {
         guard !batches.isEmpty else { return }
         for number in batches.keys.sorted() {
-            if let deadline = batches[number]?.deadline, deadline <= context.now { finish(number) }
+            guard let batch = batches[number], batch.deadline <= context.now else { continue }
+            start(batch.requests)
+            // The subscribers of prefixes are told when the last owner has answered after all.
+            let rest = Batch(requests: [], partitions: batch.partitions, deadline: .distantFuture)
+            batches[number] = arePrefixes ? rest : nil
         }
     }
 
-    private func finish(_ number: UInt64) {
-        guard let batch = batches.removeValue(forKey: number) else { preconditionFailure("a batch finished twice") }
-        for (token, pattern) in batch.requests { context.emit(.patternSubscribed(token, pattern)) }
+    private func start(_ requests: [Request]) {
+        for (token, pattern) in requests {
+            context.emit(
+                arePrefixes ? .prefix(.subscribed(RoomName(pattern.pattern))) : .patternSubscribed(token, pattern)
+            )
+        }
     }
 }

@@ -64,6 +64,9 @@ package struct SubscribeOptions: Sendable {
 
     /// Makes it a folded subscription, which starts with all messages unless it has a position.
     package mutating func fold() { (isFolded, fromBeginning) = (true, recover == nil) }
+
+    /// Makes it a folded subscription that starts where it would have started anyway.
+    package mutating func catchUpFolded() { isFolded = true }
 }
 
 package struct SubscribeResult: Sendable {

@@ -75,7 +75,7 @@ extension CommandContext {
             reply.array(names.count)
             for name in names { reply.bulk(settings.channelNames.channel(of: name)) }
         case .patterns(let globs): reply.integer(globs.count)
-        case .counts, .scheduled, .table: break
+        case .counts, .scheduled, .table, .unread: break
         }
     }
 }

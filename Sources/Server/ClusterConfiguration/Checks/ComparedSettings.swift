@@ -18,7 +18,7 @@ extension ClusterConfiguration {
         "max_message_size", "presence", "join_leave", "force_push_join_leave", "presence_data", "lifecycle", "report",
         "keyed", "key_ttl", "max_keys", "client_key", "shared_cursor_roles",
         "cluster_connections", "cluster_publish_rate", "subscribe_url", "sub_refresh_url", "publish_url",
-        "force_recovery_mode", "auto_cache_recover",
+        "force_recovery_mode", "auto_cache_recover", "prefix_subscriptions",
     ]
 
     /// Ends the name of a value that does not depend on the order of its tables. Before version 0.6.0 it did, and nodes
@@ -71,6 +71,9 @@ extension ClusterConfiguration {
             PusherApp.settings.map { $0.line(app.id, app) } + [app.secret.text, app.previousSecret.text]
         }.joined(separator: "\n")
         values["mirror"] = mirrors.map { "\($0.keyPrefix)\n\($0.room)" }.joined(separator: "\n")
+        values["feed"] = "\(feeds.map { "\($0.name) \($0.length)" }.sorted())"
+        values["hook"] =
+            "\(hooks.map { "\($0.url) \($0.headers.map { "\($0.name): \($0.value.text)" }.sorted())" }.sorted())"
         // Each node may reach the database in its own way.
         let shared = PostgresOutboxSection.settings.filter { !$0.isSecret }
         values["postgres_outbox"] = postgresOutboxes.flatMap { outbox in shared.map { $0.line(outbox.name, outbox) } }

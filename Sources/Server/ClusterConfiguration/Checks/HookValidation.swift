@@ -14,6 +14,7 @@ extension ClusterConfiguration {
     }
 
     func validateHooks(_ problems: inout ProblemList) {
+        validateHookOptions(&problems)
         for (key, url) in [("auth.connect_url", auth.connectURL), ("gateway.rpc_url", gateway.rpcURL)] + sessionHooks
         where !url.isEmpty && HTTPURL(url) == nil {
             problems.add(key, value: .string(URLSecrets.hidden(in: url)), URLSecrets.requirement(for: url))

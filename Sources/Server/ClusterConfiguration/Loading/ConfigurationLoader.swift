@@ -120,6 +120,8 @@ extension ClusterConfiguration {
         roles = arrays.read("role", Role(), Role.settings, &variables, &problems)
         webhooks = arrays.read("webhook", Webhook(), Webhook.settings, &variables, &problems)
         mirrors = arrays.read("mirror", Mirror(), Mirror.settings, &variables, &problems)
+        feeds = arrays.read("feed", Feed(), Feed.settings, &variables, &problems)
+        hooks = arrays.read("hook", HookOptions(), HookOptions.settings, &variables, &problems)
         let outbox = PostgresOutboxSection()
         postgresOutboxes = arrays.read("postgres_outbox", outbox, PostgresOutboxSection.settings, &variables, &problems)
             .map(\.withDefaults)

@@ -8,6 +8,7 @@ struct TableArrays {
 
     static let names = [
         "node", "namespace", "role", "webhook", "mirror", "key_category", "pusher_app", "api_key", "postgres_outbox",
+        "feed", "hook",
     ]
     /// Nodes accept 4,096 namespaces from each other, including those that they add themselves.
     private static let maxTables = 4000
@@ -82,7 +83,7 @@ extension TOMLNode {
     /// The value of the key that tells this table from the others of its array.
     fileprivate var identity: String {
         guard case .table(let members) = self else { return "" }
-        let named = ["prefix", "name", "id", "table"].compactMap { key in members.first { $0.key == key } }
+        let named = ["prefix", "name", "id", "table", "stream"].compactMap { key in members.first { $0.key == key } }
         return named.first?.value.rendered ?? (members.isEmpty ? "" : "unnamed")
     }
 

@@ -48,6 +48,7 @@ extension ClusterConfiguration {
             shown.pusherApps[index].webhookURL = URLSecrets.hidden(in: pusherApps[index].webhookURL)
         }
         for index in webhooks.indices { shown.webhooks[index].url = URLSecrets.hidden(in: webhooks[index].url) }
+        for index in hooks.indices { shown.hooks[index].url = URLSecrets.hidden(in: hooks[index].url) }
         for (index, namespace) in namespaces.enumerated() {
             for (_, url) in Namespace.hookURLs {
                 shown.namespaces[index][keyPath: url] = URLSecrets.hidden(in: namespace[keyPath: url])

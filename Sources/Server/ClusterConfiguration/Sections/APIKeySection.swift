@@ -19,7 +19,9 @@ extension ClusterConfiguration {
 
     var apiKeyWarnings: [String] {
         let callsBackend = !sessionHooks.isEmpty || !gateway.rpcURL.isEmpty || !gateway.routes.isEmpty
-        guard callsBackend, !allAPIKeys.isEmpty, auth.hookKey.isEmpty, auth.hookHeaders.isEmpty else { return [] }
+        guard callsBackend, !allAPIKeys.isEmpty, auth.hookKey.isEmpty, auth.hookHeaders.isEmpty, hooks.isEmpty else {
+            return []
+        }
         return ["hooks and RPC calls have no X-API-Key, because API keys are never sent: set auth.hook_key"]
     }
 

@@ -93,7 +93,15 @@ extension ClusterConfiguration {
         if lifecycle.room.isEmpty, lifecycle.vacatedDelay > .zero {
             problems.add("lifecycle.vacated_delay", "needs lifecycle.room")
         }
-        for (key, isSet) in [("lifecycle.stream", !lifecycle.stream.isEmpty), ("mirror", !mirrors.isEmpty)]
+        for (index, feed) in feeds.enumerated() {
+            let key = "feed[\(index)]." + (feed.room.isEmpty ? "room_prefix" : "room")
+            if validate(feed, as: "feed[\(index)]", &problems) {
+                check(key, feed.room + feed.roomPrefix, isWritten: false)
+            }
+        }
+        for (key, isSet) in [
+            ("lifecycle.stream", !lifecycle.stream.isEmpty), ("mirror", !mirrors.isEmpty), ("feed", !feeds.isEmpty),
+        ]
         where isSet && keys.partitions == 0 {
             problems.add(key, "needs keys: set keys.partitions to 1 or more")
         }
@@ -120,7 +128,7 @@ extension ClusterConfiguration {
                 check("\(name).\(key)", source, isWritten: false)
             }
         }
-        for (key, count) in [("webhook", webhooks.count), ("mirror", mirrors.count)]
+        for (key, count) in [("webhook", webhooks.count), ("mirror", mirrors.count), ("feed", feeds.count)]
         where count > ClusterConfiguration.eventSectionsMax {
             problems.add(key, "at most \(ClusterConfiguration.eventSectionsMax) of them, there are \(count)")
         }
@@ -189,11 +197,20 @@ extension ClusterConfiguration {
         if namespace.presenceData > 0, !namespace.presence {
             problems.add("\(name).presence_data", "needs presence = true")
         }
+        if namespace.leaveDelay > .zero, !namespace.presence, !namespace.joinLeave {
+            problems.add("\(name).leave_delay", "needs presence = true or join_leave = true")
+        }
+        if namespace.keepsReadMarkers, namespace.isKeyed || namespace.deliveryClass == .bestEffort {
+            problems.add("\(name).read_markers", "needs rooms that are stored and not keyed")
+        }
         if namespace.reportsMembers, lifecycle.room.isEmpty {
             problems.add("\(name).lifecycle", "needs lifecycle.room")
         }
-        for (key, isOn) in [("keyed", namespace.isKeyed), ("report", namespace.countsDeliveries)]
-        where isOn && mode == .redis {
+        let clusterOnly = [
+            ("keyed", namespace.isKeyed), ("report", namespace.countsDeliveries),
+            ("read_markers", namespace.keepsReadMarkers), ("prefix_subscriptions", namespace.allowsPrefixes),
+        ]
+        for (key, isOn) in clusterOnly where isOn && mode == .redis {
             problems.add(
                 "\(name).\(key)",
                 "not available in Redis mode; leave it out, or use backplane = \"cluster\""

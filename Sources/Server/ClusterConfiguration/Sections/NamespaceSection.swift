@@ -37,6 +37,9 @@ extension ClusterConfiguration {
         package var countsDisconnects = true
         package var deadLetterRoom = ""
         package var presenceData = 0
+        package var leaveDelay = Interval.zero
+        package var keepsReadMarkers = false
+        package var allowsPrefixes = false
         package var reportsMembers = false
         package var countsDeliveries = false
         package var isKeyed = false
@@ -363,6 +366,29 @@ extension ClusterConfiguration.Namespace {
             1...(16 << 10),
             zero: "none",
             "With `presence`: maximum size of the data that a member may set, such as a typing indicator."
+        ),
+        .duration(
+            "leave_delay",
+            \.leaveDelay,
+            .milliseconds(100)...(.seconds(300)),
+            zero: "none",
+            """
+            With `presence` or `join_leave`: list users instead of connections, and keep each for this long after \
+            their last connection has left. A few seconds cover a page reload or a node's restart.
+            """
+        ),
+        .boolean(
+            "read_markers",
+            \.keepsReadMarkers,
+            "Keep each user's read marker, and count unread messages (docs/web/sidebar.md). Not in Redis mode."
+        ),
+        .boolean(
+            "prefix_subscriptions",
+            \.allowsPrefixes,
+            """
+            Let clients follow and list all rooms under a prefix that they may read (docs/web/sidebar.md). They then \
+            learn those rooms' names. Not available in Redis mode.
+            """
         ),
         .boolean("lifecycle", \.reportsMembers, "Publish joins and leaves in these rooms to `lifecycle.room`."),
         .duration(

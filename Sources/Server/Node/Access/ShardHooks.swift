@@ -14,6 +14,7 @@ struct ShardHooks: @unchecked Sendable {
     /// The settings that shape every hook's requests. If a reload changes them, all backends are created anew.
     private struct RequestSettings: Equatable {
         let fixedHeaders: [FixedHeader]
+        let options: [ClusterConfiguration.HookOptions]
         let forwardedHeaders: [[String]]
         let isBinary: Bool
     }
@@ -46,11 +47,14 @@ struct ShardHooks: @unchecked Sendable {
         self.shard = shard
         requestSettings = RequestSettings(
             fixedHeaders: auth.hookHeaders,
+            options: configuration.hooks,
             forwardedHeaders: [auth.connectHeaders, auth.emulatedHeaders],
             isBinary: auth.binaryEncoding
         )
         let kept = former?.requestSettings == requestSettings ? former : nil
-        let fixedHeaders: HTTPHeaders = auth.hookHeaders.map { ($0.name, $0.value.text) }
+        func fixedHeaders(for url: String) -> HTTPHeaders {
+            configuration.hookHeaders(for: url).map { ($0.name, $0.value.text) }
+        }
         func options(connections: Int) -> HTTPClient.Options {
             var options = configuration.httpClientOptions(connections: connections)
             options.refusal = { isolation.refusal }
@@ -64,7 +68,7 @@ struct ShardHooks: @unchecked Sendable {
                 url,
                 setting: setting,
                 apiKey: keys.hookKey,
-                fixedHeaders: fixedHeaders,
+                fixedHeaders: fixedHeaders(for: text),
                 isBinary: auth.binaryEncoding,
                 timeout: hook.hasEffects ? http.rpcTimeout : http.authTimeout,
                 options: options(connections: hook.hasEffects ? http.rpcConnections : http.authConnections),
@@ -77,7 +81,7 @@ struct ShardHooks: @unchecked Sendable {
             let backend = try BackendAuthorizer(
                 url,
                 ForwardedHeaders(passed: auth.connectHeaders, emulated: auth.emulatedHeaders),
-                fixedHeaders: fixedHeaders,
+                fixedHeaders: fixedHeaders(for: auth.connectURL),
                 isBinary: auth.binaryEncoding,
                 timeout: http.authTimeout,
                 options: options(connections: http.authConnections),

@@ -35,10 +35,15 @@ final class ClusterSessions: Sendable {
         self.peers = peers
     }
 
+    /// Runs the admin port's command `revoke` with these parameters.
+    typealias Revoke = @Sendable ([String: String]) async -> CommandOutcome
+
     /// Lets the shards' backends make calls.
-    func open() async throws {
+    func open(revoke: @escaping Revoke) async throws {
         for shard in shards {
-            try await shard.loop.loop.submit { shard.edge.finder = Finder(sessions: self, loop: shard.loop.loop) }.get()
+            try await shard.loop.loop.submit {
+                shard.edge.finder = Finder(sessions: self, revoke: revoke, loop: shard.loop.loop)
+            }.get()
         }
     }
 
@@ -174,16 +179,23 @@ final class ClusterSessions: Sendable {
     private final class Finder: SessionFinder {
         private let sessions: ClusterSessions
         private let loop: any EventLoop
+        private let revoke: Revoke
 
-        init(sessions: ClusterSessions, loop: any EventLoop) {
+        init(sessions: ClusterSessions, revoke: @escaping Revoke, loop: any EventLoop) {
+            self.revoke = revoke
             self.sessions = sessions
             self.loop = loop
         }
 
         func ask(_ call: SessionCall, _ done: @escaping (Result<SessionReport, ClientError>) -> Void) {
             let done = NIOLoopBound(done, eventLoop: loop)
-            Task { [sessions, loop] in
-                let answer = await sessions.ask(call)
+            Task { [sessions, revoke, loop] in
+                let answer =
+                    if let parameters = RevocationRequest.parameters(of: call) {
+                        RevocationRequest.report(of: await revoke(parameters))
+                    } else {
+                        await sessions.ask(call)
+                    }
                 loop.execute { done.value(answer) }
             }
         }

@@ -106,7 +106,7 @@ extension NodeService {
             identity: identity.rawValue
         )
         let sessions = ClusterSessions(setup, identity: "\(identity)", runtimes.map(\.gateway), peers)
-        try await sessions.open()
+        try await sessions.open { await RevocationRequest.run($0) { await revocations.revoke($0, peers: peers) } }
         let carrier = configuration.redisPubSubEnabled ? RedisEmulationCarrier(adapter: adapter, names: names) : nil
         let emulation = EmulationRelay(runtimes.map(\.gateway), carrier: carrier)
         try await emulation.open()

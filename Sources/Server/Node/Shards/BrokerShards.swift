@@ -70,7 +70,9 @@ struct BrokerShards: Sendable {
                 node.agreement.own = shared
                 adoptForRedisClients()
                 for runtime in runtimes {
-                    runtime.shard.loop.execute { runtime.adopt(shared, keyedRooms, webhooks, lifecycleRoom: room) }
+                    runtime.shard.loop.execute {
+                        runtime.adopt(shared, keyedRooms, webhooks, feeds: running.feeds, lifecycleRoom: room)
+                    }
                 }
                 // During a takeover, the rooms are still in Redis.
                 Task { await node.takeover.bridge()?.follow(node.agreement.own.namespaces) }

@@ -5,23 +5,22 @@ import Gateway
 import HTTP
 import HTTPClient
 import Hubs
-import Keys
 import Logging
 import NodeKit
 import NodeSettings
 import Primitives
-import RESP
 import Rooms
 import Sessions
 
-/// The webhooks and the lifecycle stream whose rooms belong to one shard. Confined to the shard's loop.
+/// The webhooks, the feeds and the lifecycle stream whose rooms belong to one shard. Confined to the shard's loop.
 final class ShardForwarders {
     private final class Entry {
         let forwarder: RoomForwarder
         let watch: PrefixWatch?
         let subject: String
-        /// Nil for the lifecycle stream.
+        /// Nil unless it is a webhook.
         var definition: WebhookDefinition?
+        var feed: ClusterConfiguration.Feed?
         var backlogLine = LogThrottle()
         /// Nil unless it sends the channel events of a Pusher app.
         var occupancy: PusherOccupancy?
@@ -41,7 +40,8 @@ final class ShardForwarders {
     private let backlogLimit: UInt64
     private var entries: [Entry] = []
     private var nextBacklogCheck = Instant.zero
-    private var stream: StreamReceiver?
+    /// Including those that a reload has replaced, until their last requests are answered.
+    private var streams: [(receiver: StreamReceiver, feed: ClusterConfiguration.Feed?)] = []
 
     init(
         _ configuration: ClusterConfiguration,
@@ -58,14 +58,19 @@ final class ShardForwarders {
         backlogLimit = UInt64(configuration.limits.webhookBacklog)
         let lifecycle = configuration.lifecycle
         if !lifecycle.stream.isEmpty, isHere(RoomName(lifecycle.room)) {
-            let receiver = StreamReceiver(lifecycle.stream, length: lifecycle.streamLength, broker, gateway.loop)
-            stream = receiver
+            let receiver = StreamReceiver(
+                .lifecycle(stream: lifecycle.stream, length: lifecycle.streamLength),
+                broker,
+                gateway.loop
+            )
+            streams.append((receiver, nil))
             // Webhook names cannot contain spaces, so this name is unique.
             var settings = RoomForwarder.Settings(name: "lifecycle stream", room: RoomName(lifecycle.room))
             settings.backlogLimit = backlogLimit
             entries.append(makeEntry(settings, receiver, prefix: "", as: "the lifecycle stream"))
         }
         adopt(WebhookDefinition.all(in: configuration))
+        adopt(configuration.feeds)
     }
 
     /// - Parameter room: nil for the rooms of a prefix.
@@ -82,8 +87,7 @@ final class ShardForwarders {
         entries.removeAll { entry in
             guard let old = entry.definition else { return false }
             guard byName[old.hook.name]?.hasSameRooms(as: old) == true else {
-                entry.forwarder.close()
-                if let watch = entry.watch { broker.unwatch(watch) }
+                close(entry)
                 return true
             }
             running[old.hook.name] = entry
@@ -92,6 +96,28 @@ final class ShardForwarders {
         for definition in wanted where running[definition.hook.name]?.definition != definition {
             install(definition, in: running[definition.hook.name])
         }
+    }
+
+    /// Starts and stops feeds. One that has changed starts again from its cursors.
+    func adopt(_ feeds: [ClusterConfiguration.Feed]) {
+        for entry in entries where entry.feed.map(feeds.contains) == false { close(entry) }
+        entries.removeAll { $0.feed.map(feeds.contains) == false }
+        streams.removeAll { $0.receiver.isIdle && $0.feed.map(feeds.contains) == false }
+        for feed in feeds where !entries.contains(where: { $0.feed == feed }) {
+            let room = feed.room.isEmpty ? nil : RoomName(feed.room)
+            guard isHere(room) else { continue }
+            var settings = RoomForwarder.Settings(name: feed.name, room: room)
+            settings.backlogLimit = backlogLimit
+            let receiver = StreamReceiver(.feed(feed), broker, gateway.loop)
+            streams.append((receiver, feed))
+            entries.append(makeEntry(settings, receiver, prefix: feed.roomPrefix, as: "the " + feed.name))
+            entries.last?.feed = feed
+        }
+    }
+
+    private func close(_ entry: Entry) {
+        entry.forwarder.close()
+        if let watch = entry.watch { broker.unwatch(watch) }
     }
 
     /// - Parameter entry: nil for a new webhook.
@@ -182,60 +208,7 @@ final class ShardForwarders {
     }
 
     func handle(_ directives: [EdgeDirective]) {
-        stream?.handle(directives)
+        for stream in streams { stream.receiver.handle(directives) }
         for entry in entries { entry.forwarder.handle(directives) }
-    }
-}
-
-/// Adds events to a Redis stream. An entry's id is made of its message's time and offset, so the stream rejects a
-/// retried event and stores each one once.
-private final class StreamReceiver: EventReceiver {
-    private let key: [UInt8]
-    private let length: Int
-    private let broker: Broker
-    private let shard: Shard
-    private var waiting: [SessionID: (ForwardFailure?) -> Void] = [:]
-
-    init(_ key: String, length: Int, _ broker: Broker, _ shard: Shard) {
-        self.key = Array(key.utf8)
-        self.length = length
-        self.broker = broker
-        self.shard = shard
-    }
-
-    func send(_ events: [ForwardedEvent], _ done: @escaping (ForwardFailure?) -> Void) {
-        guard let session = broker.hub.openSession() else {
-            return done(ForwardFailure("the node has reached its session limit"))
-        }
-        waiting[session] = done
-        let commands = events.map { event in
-            let words = ["MAXLEN", "~", "\(length)", "\(event.timestamp)-\(event.offset)", "event"]
-            return (database: 0, arguments: [Array("XADD".utf8), key] + words.map { Array($0.utf8) } + [event.json])
-        }
-        var batch = KeyBatch(kind: .commands)
-        // If memory is short, a transaction is refused as a whole, and leaves no hole.
-        batch.items = [.transaction(watches: [], commands: commands)]
-        let partition = KeyShare.partition(ofSlot: HashSlot.slot(of: key), broker.keyPartitions)
-        let token = RequestToken(session: session, command: 0)
-        broker.execute(token, keyPartition: partition, batch: batch.encoded(), isReadOnly: false)
-        shard.setNeeds(.step)
-    }
-
-    func handle(_ directives: [EdgeDirective]) {
-        guard !waiting.isEmpty else { return }
-        for case .keys(let token, let result) in directives {
-            guard let done = waiting.removeValue(forKey: token.session) else { continue }
-            broker.hub.closeSession(token.session)
-            done(StreamReceiver.failure(in: result).map { ForwardFailure($0) })
-        }
-    }
-
-    private static func failure(in result: Result<KeyOutcome, RequestError>) -> String? {
-        guard case .success(.replied(let bytes)) = result else { return "Redis keys cannot be written: \(result)" }
-        var parser = RESPReplyParser()
-        var position = 0
-        let reply = bytes.withUnsafeBytes { try? parser.next($0, from: &position) }
-        let errors = (reply?.elements ?? reply.map { [$0] } ?? []).compactMap(\.errorText)
-        return errors.first { !$0.hasPrefix("ERR The ID specified in XADD is equal or smaller") }
     }
 }

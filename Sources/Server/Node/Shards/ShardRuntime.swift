@@ -140,12 +140,14 @@ final class ShardRuntime: @unchecked Sendable {
         _ shared: SharedSettings,
         _ keyedRooms: KeyedRooms,
         _ webhooks: [WebhookDefinition],
+        feeds: [ClusterConfiguration.Feed],
         lifecycleRoom: RoomName?
     ) {
         advanceIfIdle()
         broker.onSettingsReloaded(shared, keyedRooms: keyedRooms)
         if let lifecycleRoom { broker.openLifecycleRoom(lifecycleRoom) }
         forwarders?.adopt(webhooks)
+        forwarders?.adopt(feeds)
         shard.resumeTicking()
         shard.setNeeds(.step)
     }

@@ -9,6 +9,7 @@ package enum StateKind: String, CaseIterable, Sendable {
     case messages
     /// Idempotent producers, idempotency keys, and whatever else recognizes a repeated publish.
     case deduplication = "deduplication_records"
+    /// Those of named consumers, and read markers.
     case cursors
     case scheduled = "scheduled_messages"
     case tableKeys = "table_keys"
@@ -79,6 +80,12 @@ extension StateTally {
                     writer.writeBytes(cursor.consumer)
                     writer.writeVarint(cursor.offset)
                     cursor.details.encode(into: &writer)
+                }
+            }
+            for slot in state.readRooms.occupied {
+                add(state.readRooms[slot].markerCount) { writer in
+                    writer.writeBytes(state.roomIndex.name(of: slot).bytes)
+                    state.readRooms[slot].encodeMarkers(into: &writer)
                 }
             }
         case .scheduled: add(state.schedule.count) { state.schedule.encode(into: &$0, withUsers: true) }

@@ -107,25 +107,30 @@ struct FoldedRoom: Sendable {
     }
 
     /// Applies retention. The limit on bytes spares the last message.
-    mutating func trim(to policy: NamespacePolicy, horizon: Timestamp) {
+    ///
+    /// - Parameter dropped: gets the offset of each message that leaves.
+    mutating func trim(to policy: NamespacePolicy, horizon: Timestamp, dropped: (UInt64) -> Void = { _ in }) {
         let countMax = policy.retentionCount
         let bytesMax = policy.retentionBytes
         while let time = oldestTime {
             let isTooMany = countMax > 0 && UInt64(count) > countMax
             let isTooLarge = bytesMax > 0 && UInt64(resident.bodyBytes + spilled.bodyBytes) > bytesMax && count > 1
             guard time < horizon || isTooMany || isTooLarge else { return }
-            dropOldest()
+            if let offset = dropOldest() { dropped(offset) }
         }
     }
 
-    mutating func dropOldest() {
+    /// Returns the message's offset.
+    @discardableResult
+    mutating func dropOldest() -> UInt64? {
         let oldest = spilled.oldest
         if let oldest { spilled.remove(oldest) }
-        guard let dropped = oldest ?? resident.removeOldest() else { return }
+        guard let dropped = oldest ?? resident.removeOldest() else { return nil }
         floor = dropped.version
         // Whatever a replay could find is older still.
         if floor >= unfolded?.upperBound ?? .max { (unfolded, arriving) = (nil, []) }
         noteDeparture(of: dropped.offset)
+        return dropped.offset
     }
 
     private mutating func noteDeparture(of offset: UInt64) {

@@ -74,10 +74,12 @@ extension PartitionState {
         let policy = rooms[slot].policy
         let horizon = rooms[slot].horizon(at: now)
         let loaded = folds.loaded?.body
+        var expired: [UInt64] = []
         folds.change(slot, after: publication.offset - 1) {
             $0.add(publication, loaded: loaded)
-            $0.trim(to: policy, horizon: horizon)
+            $0.trim(to: policy, horizon: horizon) { if policy.keepsReadMarkers { expired.append($0) } }
         }
+        if !expired.isEmpty { readRooms[slot].messages.expire(expired) }
         if !canSpill { folds.dropBeyondFormerLimit() }
     }
 
@@ -98,7 +100,9 @@ extension PartitionState {
         if rooms[slot].first == rooms[slot].next {
             folds.remove(slot)
         } else {
-            folds.change(slot) { $0.trim(to: policy, horizon: horizon) }
+            var expired: [UInt64] = []
+            folds.change(slot) { $0.trim(to: policy, horizon: horizon) { expired.append($0) } }
+            if policy.keepsReadMarkers, !expired.isEmpty { readRooms[slot].messages.expire(expired) }
         }
         guard policy.retentionMilliseconds > 0, let time = folds[slot]?.oldestTime else { return .max }
         return time.later(by: policy.retentionMilliseconds)

@@ -54,6 +54,7 @@ extension PartitionState {
         tails.removeAll(of: slot)
         if scope == .room { clearMessages(of: slot) }
         if folds[slot] != nil { folds.change(slot) { $0.erase(record.offsets) } }
+        if readRooms.isOccupied(slot) { readRooms[slot].messages.erase(record.offsets) }
         if rooms[slot].hasTable {
             roomsTouched += (tables.table(in: slot)?.count ?? 0) / 16
             tables.erase(hidden, in: slot)

@@ -18,6 +18,8 @@ package struct ProducerStamp: Equatable, Sendable {
 package struct PublishCommand: Equatable, Sendable {
     static let authorFlag: UInt8 = 8
     static let changeFlag: UInt8 = 32
+    /// It always comes with `authorFlag`, because an `OutboxStamp` begins with this value.
+    private static let versionFlag: UInt8 = 64
 
     package var room: RoomName
     package var producer: ProducerStamp?
@@ -33,6 +35,7 @@ package struct PublishCommand: Equatable, Sendable {
     package var forward: ForwardStamp?
     /// Nil unless the message changes an earlier one.
     package var changeTerms: ChangeTerms?
+    package var version: MessageVersion?
 
     package init(
         room: RoomName,
@@ -51,7 +54,18 @@ package struct PublishCommand: Equatable, Sendable {
     }
 
     package func encode(into writer: inout ByteWriter) {
-        PublishCommand.encode(room, producer, idempotencyKey, body, author, terms, forward, changeTerms, into: &writer)
+        PublishCommand.encode(
+            room,
+            producer,
+            idempotencyKey,
+            body,
+            author,
+            terms,
+            forward,
+            changeTerms,
+            version,
+            into: &writer
+        )
     }
 
     /// Same as `PublishCommand(…).encoded()`, without a command, which would retain all of its parts.
@@ -63,7 +77,7 @@ package struct PublishCommand: Equatable, Sendable {
         author: Author
     ) -> [UInt8] {
         var writer = ByteWriter()
-        encode(room, producer, idempotencyKey, body, author, nil, nil, nil, into: &writer)
+        encode(room, producer, idempotencyKey, body, author, nil, nil, nil, nil, into: &writer)
         return writer.take()
     }
 
@@ -77,6 +91,7 @@ package struct PublishCommand: Equatable, Sendable {
         _ terms: TableTerms?,
         _ forward: ForwardStamp?,
         _ changeTerms: ChangeTerms?,
+        _ version: MessageVersion?,
         into writer: inout ByteWriter
     ) {
         var flags: UInt8 = 0
@@ -86,6 +101,7 @@ package struct PublishCommand: Equatable, Sendable {
         if author.isKnown { flags |= PublishCommand.authorFlag }
         if forward != nil { flags |= 16 }
         if changeTerms != nil { flags |= PublishCommand.changeFlag }
+        if case .some = version { flags |= PublishCommand.versionFlag | PublishCommand.authorFlag }
         writer.write(flags)
         writer.writeBytes(room.bytes)
         if let producer {
@@ -95,12 +111,13 @@ package struct PublishCommand: Equatable, Sendable {
         }
         if !idempotencyKey.isEmpty { writer.writeBytes(idempotencyKey) }
         terms?.encode(into: &writer)
-        if author.isKnown { author.encode(into: &writer) }
+        if flags & PublishCommand.authorFlag != 0 { author.encode(into: &writer) }
         forward?.encode(into: &writer)
         if let changeTerms {
             writer.writeVarint(changeTerms.epoch)
             writer.writeVarint(changeTerms.version)
         }
+        version?.encode(into: &writer)
         writer.writeRaw(body)
     }
 
@@ -117,7 +134,9 @@ package struct PublishCommand: Equatable, Sendable {
     ) throws(DecodeError) {
         var reader = ByteReader(raw)
         let flags = try reader.readByte()
-        guard flags & ~63 == 0 else { throw .unknown(field: "publish flags", value: UInt64(flags)) }
+        guard flags < 128, flags != PublishCommand.versionFlag else {
+            throw .unknown(field: "publish flags", value: UInt64(flags))
+        }
         func slice(_ limit: Int, _ field: StaticStringName) throws(DecodeError) -> ArraySlice<UInt8> {
             let count = try reader.readCount(limit: limit, field)
             let start = data.startIndex + reader.position
@@ -138,6 +157,7 @@ package struct PublishCommand: Equatable, Sendable {
         if flags & PublishCommand.changeFlag != 0 {
             changeTerms = ChangeTerms(epoch: try reader.readVarint(), version: try reader.readVarint())
         }
+        if flags & PublishCommand.versionFlag != 0 { version = try MessageVersion(from: &reader) }
         body = data[(data.startIndex + reader.position)...]
     }
 

@@ -24,6 +24,9 @@ package enum RoomOperation: Equatable, Sendable {
     /// The owner logs this in place of a command for which a replica has no memory. It changes nothing, but takes the
     /// command's number in its relay's stream. The outcome is `noMemory`. Since feature level 7.
     case refuse(RoomName, Growth)
+    /// Moves a user's read marker forward. An epoch of 0 accepts any, and an offset of `.max` stands for the room's
+    /// end. The outcome is `marked` or `markRefused`. Since feature level 7.
+    case markRead(RoomName, UserKey, upTo: Position)
 
     /// The first byte of the encoding. No `PublishCommand` or `RoomPart` starts with one of these.
     private enum Tag: UInt8 {
@@ -35,12 +38,14 @@ package enum RoomOperation: Equatable, Sendable {
         case erase = 0x86
         case advanceErasures = 0x87
         case refuse = 0x88
+        case markRead = 0x89
     }
 
     package var room: RoomName {
         switch self {
         case .schedule(let room, _, _), .cancel(let room, _), .clear(let room), .clearTable(let room),
-            .stream(let room, _), .erase(let room, _, _), .advanceErasures(let room, _, _), .refuse(let room, _):
+            .stream(let room, _), .erase(let room, _, _), .advanceErasures(let room, _, _), .refuse(let room, _),
+            .markRead(let room, _, _):
             room
         }
     }
@@ -97,6 +102,9 @@ package enum RoomOperation: Equatable, Sendable {
         case .refuse(_, let growth):
             begin(.refuse)
             writer.write(growth.rawValue)
+        case .markRead(_, let user, let position):
+            begin(.markRead)
+            writer.writeVarints(user.rawValue, position.epoch, position.offset)
         }
         return writer.bytes
     }
@@ -125,6 +133,9 @@ package enum RoomOperation: Equatable, Sendable {
             let mark = try ErasureLedger.Mark(number: reader.readVarint(), time: reader.readVarint())
             self = .advanceErasures(room, to: stage, upTo: mark)
         case .refuse: self = .refuse(room, try Growth(from: &reader))
+        case .markRead:
+            let user = UserKey(rawValue: try reader.readVarint())
+            self = .markRead(room, user, upTo: try Position(epoch: reader.readVarint(), offset: reader.readVarint()))
         case nil: throw .unknown(field: "room operation", value: UInt64(tag))
         }
         try reader.expectEnd()

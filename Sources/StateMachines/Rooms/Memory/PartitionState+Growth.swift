@@ -28,6 +28,24 @@ extension PartitionState {
         Growth.cursor.isRefused(at: pressure) && !ConsumerName.isInternal(consumer) && cursor(consumer, in: room) == nil
     }
 
+    /// The room that a publish is about to create, unless a limit of its user may forbid that.
+    package func newRoom(of command: ArraySlice<UInt8>) -> RoomName? {
+        guard case .publish(let publish)? = command.withUnsafeBytes({ try? content(ofEncoded: $0, of: command) }) else {
+            return nil
+        }
+        let isNew = !contains(publish.room) && publish.changeTerms == nil && publish.author.limits.rooms == 0
+        return isNew ? publish.room : nil
+    }
+
+    private func content(ofEncoded raw: UnsafeRawBufferPointer, of command: ArraySlice<UInt8>) throws(DecodeError)
+        -> StampedCommand.Content
+    {
+        if RoomOperation.isEncoded(in: raw) { return .operation(try RoomOperation(decoding: raw)) }
+        guard OutboxStamp.isEncoded(in: raw) else { return .publish(try PublishCommand(decoding: raw, of: command)) }
+        let stamped = try StampedCommand(decoding: raw, of: command)
+        return outboxes.hasOutcome(of: stamped.stamp) ? .nothing : stamped.content
+    }
+
     /// Returns the command's room, and everything that the command would add to it.
     private mutating func growth(
         ofEncoded raw: UnsafeRawBufferPointer,
@@ -37,21 +55,14 @@ extension PartitionState {
             let room = try RoomPart(decoding: raw, of: command).room
             return (room, contains(room) ? [.message] : [.room])
         }
-        let content: StampedCommand.Content
-        if OutboxStamp.isEncoded(in: raw) {
-            let stamped = try StampedCommand(decoding: raw, of: command)
-            content = outboxes.hasOutcome(of: stamped.stamp) ? .nothing : stamped.content
-        } else if RoomOperation.isEncoded(in: raw) {
-            content = .operation(try RoomOperation(decoding: raw))
-        } else {
-            content = .publish(try PublishCommand(decoding: raw, of: command))
-        }
-        switch content {
+        switch try content(ofEncoded: raw, of: command) {
         case .nothing: return nil
         case .publish(let publish): return (publish.room, growth(of: publish))
         case .operation(.schedule(let room, let message, let delay)):
             return (room, growth(of: message, in: room, delay: delay))
         case .operation(.stream(let room, let stream)): return (room, growth(of: stream, in: room))
+        case .operation(.markRead(let room, let user, _)):
+            return (room, marker(of: user, in: room) == 0 ? [.cursor] : [])
         case .operation: return nil
         }
     }

@@ -40,6 +40,10 @@ package struct NamespacePolicy: Equatable, Sendable {
     package var priority: RoomPriority
     /// False if names that only Redis clients use are plain channels. See `RedisPublishing`.
     package var storesRedisPublishes = true
+    package var keepsReadMarkers = false
+    /// Milliseconds for which a user stays in the list of members after their last connection has left. With 0, the
+    /// list has connections instead of users.
+    package var leaveDelay: UInt32 = 0
     /// Number of messages kept per room, or 0 for no limit.
     package var retentionCount: UInt64
     /// Bytes of message bodies kept per room, or 0 for no limit.
@@ -144,12 +148,25 @@ package final class NamespaceTable: Equatable, Sendable {
 
     package var hasEditableRooms: Bool { policies.contains { $0.edits != nil } }
     package var hasPlainChannels: Bool { policies.contains { !$0.storesRedisPublishes } }
+    var hasReadMarkers: Bool { policies.contains(where: \.keepsReadMarkers) }
+    package var needsLevel7: Bool { hasPlainChannels || hasReadMarkers || !leaveDelays.isEmpty }
+
+    package func leaveDelay(in room: RoomName) -> Interval { .milliseconds(UInt64(policies[row(of: room)].leaveDelay)) }
+
+    /// By prefix. Empty if no namespace delays leaves.
+    package var leaveDelays: [[UInt8]: UInt32] {
+        guard policies.contains(where: { $0.leaveDelay > 0 }) else { return [:] }
+        return Dictionary(policies.map { ($0.prefix, $0.leaveDelay) }) { first, _ in first }
+    }
 
     /// Returns the table without what nodes at this feature level cannot read.
     package func limited(to level: UInt16) -> NamespaceTable {
-        guard level < FeatureLevel.plainChannels, hasPlainChannels else { return self }
+        guard level < FeatureLevel.plainChannels, needsLevel7 else { return self }
         var readable = policies
-        for row in readable.indices { readable[row].storesRedisPublishes = true }
+        for row in readable.indices {
+            readable[row].storesRedisPublishes = true
+            (readable[row].keepsReadMarkers, readable[row].leaveDelay) = (false, 0)
+        }
         return NamespaceTable(readable, limits: limits)
     }
 
@@ -157,6 +174,9 @@ package final class NamespaceTable: Equatable, Sendable {
     private static let editsFlag: UInt8 = 128
     /// In the same byte: `storesRedisPublishes` is false.
     private static let plainChannelsFlag: UInt8 = 64
+    private static let readMarkersFlag: UInt8 = 32
+    /// In the same byte: the delay precedes the `EditRules`.
+    private static let leaveDelayFlag: UInt8 = 16
 
     package func encode(into writer: inout ByteWriter) { writer.writeRaw(encoded[...]) }
 
@@ -168,12 +188,15 @@ package final class NamespaceTable: Equatable, Sendable {
             var classTag = policy.deliveryClass.rawValue
             if policy.edits != nil { classTag |= NamespaceTable.editsFlag }
             if !policy.storesRedisPublishes { classTag |= NamespaceTable.plainChannelsFlag }
+            if policy.keepsReadMarkers { classTag |= NamespaceTable.readMarkersFlag }
+            if policy.leaveDelay > 0 { classTag |= NamespaceTable.leaveDelayFlag }
             writer.write(classTag)
             writer.write(policy.priority.rawValue)
             writer.writeVarint(policy.retentionCount)
             writer.writeVarint(policy.retentionBytes)
             writer.writeVarint(policy.retentionMilliseconds)
             writer.writeVarint(policy.messageTimeToLive)
+            if policy.leaveDelay > 0 { writer.write(policy.leaveDelay) }
             guard let edits = policy.edits else { continue }
             writer.write(edits.maxBytes)
             writer.write(UInt8(edits.allowsSenders ? 1 : 0))
@@ -202,8 +225,7 @@ package final class NamespaceTable: Equatable, Sendable {
         for _ in 0..<count {
             let prefix = try reader.readBytes(limit: 255, "prefix")
             let classTag = try reader.readByte()
-            let flags = NamespaceTable.editsFlag | NamespaceTable.plainChannelsFlag
-            guard let deliveryClass = DeliveryClass(rawValue: classTag & ~flags) else {
+            guard let deliveryClass = DeliveryClass(rawValue: classTag & (NamespaceTable.leaveDelayFlag - 1)) else {
                 throw .unknown(field: "delivery class", value: UInt64(classTag))
             }
             let priorityTag = try reader.readByte()
@@ -222,6 +244,10 @@ package final class NamespaceTable: Equatable, Sendable {
                 )
             )
             policies[policies.count - 1].storesRedisPublishes = classTag & NamespaceTable.plainChannelsFlag == 0
+            policies[policies.count - 1].keepsReadMarkers = classTag & NamespaceTable.readMarkersFlag != 0
+            if classTag & NamespaceTable.leaveDelayFlag != 0 {
+                policies[policies.count - 1].leaveDelay = try reader.read()
+            }
             guard classTag & NamespaceTable.editsFlag != 0 else { continue }
             let maxBytes = try reader.read(UInt32.self)
             let edits = EditRules(maxBytes: maxBytes, allowsSenders: try reader.readByte() != 0)

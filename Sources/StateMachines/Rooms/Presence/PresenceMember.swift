@@ -59,9 +59,24 @@ package struct PresenceMember: Equatable, Sendable {
         PresenceMember(client: client, user: user, info: info, roomInfo: roomInfo, data: data, since: since)
     }
 
-    /// Returns true if the two differ at most in `data`.
+    package func with(since: Timestamp) -> PresenceMember {
+        PresenceMember(client: client, user: user, info: info, roomInfo: roomInfo, data: data, since: since)
+    }
+
+    /// Returns true if the two differ at most in `data`, or stand for the same user.
     package func isSameVisit(as other: PresenceMember) -> Bool {
-        bytes.dropLast(data.count) == other.bytes.dropLast(other.data.count)
+        bytes.dropLast(data.count) == other.bytes.dropLast(other.data.count) || id == other.id && isUser
+    }
+
+    private static let userMark = "user:"
+
+    /// It stands for all connections of its user, in a room whose leaves are delayed.
+    package var isUser: Bool { client.starts(with: PresenceMember.userMark.utf8) }
+
+    /// The member that stands for this one's user. Its id is the same on every node.
+    package var asUser: PresenceMember {
+        let name = ArraySlice(PresenceMember.userMark.utf8) + user
+        return PresenceMember(client: name, user: user, info: info, roomInfo: roomInfo, data: data, since: since)
     }
 
     /// The approximate size of the member in a reply to a client, where its fields have names and its id occurs twice.
@@ -78,7 +93,7 @@ package struct PresenceMember: Equatable, Sendable {
         (0..<field).reduce(headBytes) { $0 + (Int(bytes[8 + 2 * $1]) | Int(bytes[9 + 2 * $1]) << 8) }
     }
 
-    /// Nodes choose the ids of connections at random, so no client can cause a collision.
+    /// Nodes choose the ids of connections at random, so no client can make two connections collide.
     private static func digest(of client: ArraySlice<UInt8>) -> UInt64 {
         client.reduce(UInt64(client.count)) { SplitMix64.mix($0 &+ UInt64($1)) }
     }

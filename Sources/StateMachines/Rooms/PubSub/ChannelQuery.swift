@@ -12,6 +12,8 @@ package enum ChannelQuery: Equatable, Sendable {
     case scheduled(RoomName, after: SchedulePosition, limit: Int)
     /// Answered when a majority has confirmed the owner, so that no page is older than the one before it.
     case table(TableQuery)
+    /// Likewise, so that it includes every acknowledged message and marker.
+    case unread(UnreadQuery)
 }
 
 package enum ChannelReply: Equatable, Sendable {
@@ -20,14 +22,18 @@ package enum ChannelReply: Equatable, Sendable {
     case patterns([Glob])
     case scheduled(SchedulePage)
     case table(TablePage)
+    case unread(UnreadPage)
 }
 
 /// The number of subscribers that a node has for a pattern.
 package struct PatternCount: Equatable, Sendable {
     package var pattern: Glob
     package var count: UInt32
+    /// The pattern is no glob for Redis channels, but the literal beginning of rooms' names. Since feature level 7.
+    package var isPrefix: Bool
 
-    package init(pattern: Glob, count: UInt32) {
+    package init(pattern: Glob, count: UInt32, isPrefix: Bool = false) {
+        self.isPrefix = isPrefix
         self.pattern = pattern
         self.count = count
     }

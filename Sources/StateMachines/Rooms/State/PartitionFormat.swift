@@ -48,7 +48,9 @@ package enum PartitionFormat {
     /// From this format on, idempotency keys are kept for their whole window, within a limit in bytes. Also, plain
     /// channels can have eras of their own (`RoomEras`).
     static let idempotency: UInt8 = 16
-    package static let newest = idempotency
+    /// From this format on, rooms can have read markers (`ReadRoom`) and a `MessageVersion`.
+    static let markers: UInt8 = 17
+    package static let newest = markers
 
     /// The format that every partition adopts at a feature level. A partition adopts a higher format only when it needs
     /// that format's feature.
@@ -59,7 +61,7 @@ package enum PartitionFormat {
         case 3: user
         case 4: identity
         case 5, 6: forward
-        default: idempotency
+        default: markers
         }
     }
 }

@@ -124,6 +124,7 @@ extension PartitionState {
             return false
         }
         assert(rooms[slot].anchors.isEmpty, "a deleted room needs no part of the log")
+        removeReadRoom(at: slot)
         roomIndex.remove(slot)
         erasures.roomWasDeleted(name)
         countRooms(of: rooms[slot].creator, by: -1)

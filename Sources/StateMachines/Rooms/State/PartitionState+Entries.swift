@@ -200,12 +200,14 @@ extension PartitionState {
             eras.noteChange(from: namespaces, to: table)
             (namespaces, policies) = (table, [:])
             if table.hasEditableRooms { adopt(PartitionFormat.edit) }
+            if table.hasReadMarkers { adopt(PartitionFormat.markers) }
             roomsTouched += rooms.count
             for slot in rooms.occupied {
                 setPolicy(sharedPolicy(for: roomIndex.name(of: slot)), of: slot)
                 // The next housekeeping removes what the new rules no longer retain.
                 expiries.set(slot, to: 0)
             }
+            reviewReadRooms()
         case .housekeeping:
             while let due = expiries.first, due.key <= now { expire(due.slot) }
             finishExpiry()

@@ -18,6 +18,12 @@ extension PartitionState {
         ordinal: inout UInt32,
         into effects: inout [Effect]
     ) {
+        if case .markRead(let room, let user, _) = operation {
+            let before = marker(of: user, in: room)
+            applyOnce(in: room, from: origin, into: &effects) { $0.decide(operation) }
+            if marker(of: user, in: room) != before { effects.append(.marked(room, user)) }
+            return
+        }
         guard case .stream(let room, let command) = operation else {
             return applyOnce(in: operation.room, from: origin, into: &effects) { $0.decide(operation) }
         }
@@ -39,6 +45,7 @@ extension PartitionState {
         case .erase(let room, let scope, let epoch): return erase(scope, in: room, epoch: epoch)
         case .advanceErasures(_, let stage, let mark): return advanceErasures(to: stage, upTo: mark)
         case .refuse(_, let growth): return .noMemory(growth)
+        case .markRead(let room, let user, let position): return mark(room, for: user, upTo: position)
         case .stream: preconditionFailure("`StreamWrite` decides these")
         }
     }
@@ -50,6 +57,7 @@ extension PartitionState {
         let count = next - rooms[slot].first
         let retained = rooms[slot].retainedBytes
         rooms[slot].skip(to: next)
+        forgetExpiredCounts(in: slot)
         noteRetained(slot, before: retained)
         noteLogStart(slot)
         expire(slot)

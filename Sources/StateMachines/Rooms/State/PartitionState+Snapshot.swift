@@ -25,6 +25,7 @@ extension PartitionState {
     /// - 14 adds the folded messages that are spilled to the log, and the offsets that have yet to be folded.
     /// - 15 adds the rooms that have copies.
     /// - 16 adds the limit for idempotency keys, and the eras of plain channels.
+    /// - 17 adds read markers, the messages that they count, and each room's latest `MessageVersion`.
     ///
     /// The schedule and the tables follow at the end once they are used, which requires feature level 3.
     ///
@@ -128,7 +129,12 @@ extension PartitionState {
                 writer.write(UInt8(room.stream == nil ? 0 : 1))
                 room.stream?.encode(into: &writer)
             }
-        case .deduplication: room.producers.encode(into: &writer, withUsers: hasIdentity)
+        case .deduplication:
+            room.producers.encode(into: &writer, withUsers: hasIdentity)
+            if format >= PartitionFormat.markers {
+                writer.write(UInt8(room.version == nil ? 0 : 1))
+                room.version?.encode(into: &writer)
+            }
         case .cursors:
             writer.writeVarint(UInt64(room.cursors.count))
             for cursor in room.cursors.rows {
@@ -138,6 +144,7 @@ extension PartitionState {
                 writer.write(UInt8(cursor.isOfFormerEpoch ? 1 : 0) | (cursor.isUnowned ? 2 : 0))
                 if hasIdentity { cursor.details.encode(into: &writer) }
             }
+            if room.policy.keepsReadMarkers { readRooms[slot].encode(into: &writer) }
         case .scheduled, .tableKeys, .keys, .functions, .users, .revocations: break
         }
     }
@@ -251,6 +258,9 @@ extension PartitionState {
                 room.stream = try StreamState(from: &reader)
             }
             room.producers = try ProducerRegistry(from: &reader, withUsers: hasIdentity, hashSeed: hashSeed)
+            if format >= PartitionFormat.markers, try reader.readByte() != 0 {
+                room.version = try MessageVersion(from: &reader)
+            }
             for _ in 0..<(try reader.readCount(limit: PartitionState.cursorsPerRoom, "cursors")) {
                 let consumer = try reader.readBytes(limit: ConsumerName.limit, "consumer")
                 let offset = try reader.readVarint()
@@ -267,6 +277,7 @@ extension PartitionState {
                     )
                 )
             }
+            if room.policy.keepsReadMarkers { readRooms.insert(try ReadRoom(from: &reader), at: slot) }
             let isSound =
                 room.epoch != 0 && room.first <= room.next && room.next < 1 << 40 && room.bytes < 1 << 50
                 && room.anchors.allSatisfy { $0.offset < room.next && $0.bytesBefore <= room.bytes }
@@ -280,6 +291,7 @@ extension PartitionState {
             retainedBytes += room.retainedBytes
             idempotencyUsage.replace(IdempotencyUsage(), with: room.producers.usage)
         }
+        reviewReadRooms()
         if mayHaveChanges { folds = try FoldedRooms(from: &reader, of: rooms, format: format) }
         if format >= PartitionFormat.erasure { erasures = try ErasureLedger(from: &reader) }
         if format >= PartitionFormat.finish { try erasures.restoreStages(from: &reader) }

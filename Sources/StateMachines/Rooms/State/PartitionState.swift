@@ -59,6 +59,8 @@ package struct PartitionState: Sendable {
     var receipts = ScheduleReceipts()
     var tables = KeyedRoomTables()
     var folds = FoldedRooms()
+    /// By slot, for the rooms whose policies keep read markers.
+    var readRooms = SlotMap(blank: ReadRoom())
     package internal(set) var erasures = ErasureLedger()
     /// The rooms that have ever got a copy (see `MessageOrigin`). Only the configuration can name such a room.
     package internal(set) var roomsWithCopies: Set<RoomName> = []
@@ -75,6 +77,8 @@ package struct PartitionState: Sendable {
     var vacancies = SlotQueue()
     /// By room: no key of its table expires before this.
     var keyExpiries = SlotQueue()
+    /// The slots of `readRooms`, sorted by the rooms' names.
+    var readRoomsByName: [Int32] = []
     /// The number of rooms by creator.
     private var roomsOfUsers: [UserKey: Int] = [:]
     var idempotencyUsage = IdempotencyUsage()
@@ -137,6 +141,8 @@ package struct PartitionState: Sendable {
         case streamed(RoomName, epoch: UInt64, Publication?)
         /// The number of cursors that have moved.
         case cursorsMoved(Int)
+        /// A user's read marker has moved.
+        case marked(RoomName, UserKey)
         /// The number of rooms that an `end` command has removed. `newEra` reports 0.
         case roomsDeleted(Int)
         /// Messages were moved. They no longer need the log below this entry.
@@ -196,6 +202,7 @@ package struct PartitionState: Sendable {
     ) {
         if command.author.isKnown { adopt(PartitionFormat.identity) }
         if command.forward != nil { adopt(PartitionFormat.forward) }
+        if command.version != nil { adopt(PartitionFormat.markers) }
         if format > PartitionFormat.first { relays.resumeLooks(now: now) }
         switch verdict(on: origin) {
         case .fresh: break
@@ -236,6 +243,8 @@ package struct PartitionState: Sendable {
                 )
             {
                 outcome = verdict
+            } else if command.version?.isOutdated(by: rooms[slot].version) == true {
+                outcome = .duplicate(Position(epoch: rooms[slot].epoch, offset: rooms[slot].next - 1))
             } else if rooms[slot].policy.edits != nil || command.changeTerms != nil,
                 let refusal = editRefusal(of: command)
             {
@@ -245,8 +254,11 @@ package struct PartitionState: Sendable {
             } else if !command.idempotencyKey.isEmpty, !admitsKeys(of: command.author.user, in: command.room) {
                 outcome = .idempotencyFull
             } else {
-                let appended = append(command, to: slot, index: index, ordinal: ordinal)
+                let formerTags = command.changeTerms == nil ? nil : tags(changedBy: command, in: slot)
+                var appended = append(command, to: slot, index: index, ordinal: ordinal)
                 if let terms = command.terms { updateTable(with: appended, terms: terms, in: slot) }
+                if let version = command.version { rooms[slot].version = version }
+                if let formerTags { appended.body = MessageBody.adding(formerTags: formerTags, to: appended.body) }
                 publication = appended
                 outcome = .appended(Position(epoch: rooms[slot].epoch, offset: appended.offset))
             }
@@ -284,6 +296,7 @@ package struct PartitionState: Sendable {
         let slot = freeSlots.popLast().map(Int.init) ?? rooms.count
         rooms.insert(room, at: slot)
         roomIndex.insert(name, at: slot)
+        if room.policy.keepsReadMarkers { addReadRoom(name, at: slot) }
         schedule.unblock(name)
         vacancies.set(slot, to: now)
         return slot
@@ -343,7 +356,7 @@ package struct PartitionState: Sendable {
             isTimed: isTimed
         )
         tails.append(body, offset: room.position.offset, timestamp: now, to: slot)
-        if room.isEditable { fold(Publication(offset: room.position.offset, timestamp: now, body: body), in: slot) }
+        if room.keepsMore { keep(Publication(offset: room.position.offset, timestamp: now, body: body), in: slot) }
         noteRetained(growth: room.growth, added: room.addedBytes)
         if room.hasNewLogStart { noteLogStart(slot) }
         if room.isEmpty { vacancies.set(slot, to: now) } else { vacancies.remove(slot) }
@@ -351,6 +364,12 @@ package struct PartitionState: Sendable {
         // Keep an earlier due time: `expire` then finds out what is due next.
         if due < .max, due < expiries.key(of: slot) ?? .max { expiries.set(slot, to: due) }
         return room.position
+    }
+
+    @inline(never)
+    private mutating func keep(_ publication: Publication, in slot: Int) {
+        if rooms[slot].policy.edits != nil { fold(publication, in: slot) }
+        if rooms[slot].policy.keepsReadMarkers { count(publication, in: slot) }
     }
 
     mutating func noteLogStart(_ slot: Int) {
@@ -393,7 +412,7 @@ package struct PartitionState: Sendable {
     /// Removes everything in one room that has expired.
     mutating func expire(_ slot: Int) {
         roomsTouched += 1
-        let before = rooms[slot].anchors.first
+        let (before, first) = (rooms[slot].anchors.first, rooms[slot].first)
         let retained = rooms[slot].retainedBytes
         rooms[slot].cursors.releaseHolds(unusedSince: now - min(now, PartitionState.cursorIdle))
         rooms[slot].trim(now: now)
@@ -403,6 +422,7 @@ package struct PartitionState: Sendable {
         }
         noteRetained(slot, before: retained)
         if rooms[slot].anchors.first != before { noteLogStart(slot) }
+        if rooms[slot].first != first { forgetExpiredCounts(in: slot) }
         if rooms[slot].isEmpty, vacancies.key(of: slot) == nil { vacancies.set(slot, to: now) }
         let foldsDue = expireFolds(in: slot)
         let next = min(rooms[slot].nextExpiry(limits), foldsDue)

@@ -52,12 +52,15 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
     case idempotencyFull
     /// See `RoomOperation.refuse`. Since feature level 7.
     case noMemory(Growth)
+    /// Where the user's read marker is now. Since feature level 7.
+    case marked(Position)
+    case markRefused(MarkRefusal)
 
     /// A condition that does not hold is no refusal, and a `StreamReceipt` has its own verdict.
     @inlinable package var isRefusal: Bool {
         switch self {
         case .appended, .duplicate, .duplicateUnknownOffset, .scheduled, .removed: false
-        case .unmet, .stream, .copied, .erasureFinished: false
+        case .unmet, .stream, .copied, .erasureFinished, .marked: false
         default: true
         }
     }
@@ -122,6 +125,10 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
         case .noMemory(let growth):
             writer.write(UInt8(21))
             writer.write(growth.rawValue)
+        case .marked(let at): position(22, at)
+        case .markRefused(let reason):
+            writer.write(UInt8(23))
+            writer.write(reason.rawValue)
         }
     }
 
@@ -154,6 +161,10 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
         case 19: self = .migratedRow(Position(epoch: try reader.read(), offset: try reader.readVarint()))
         case 20: self = .idempotencyFull
         case 21: self = .noMemory(try Growth(from: &reader))
+        case 22: self = .marked(Position(epoch: try reader.read(), offset: try reader.readVarint()))
+        case 23:
+            guard let reason = MarkRefusal(rawValue: try reader.readByte()) else { throw .malformed("refusal") }
+            self = .markRefused(reason)
         default: throw .unknown(field: "publish outcome", value: UInt64(tag))
         }
     }

@@ -18,9 +18,10 @@ extension PartitionState {
             @Sparse var producers: ProducerRegistry
             @Sparse var stream: StreamState?
             var cursors = RoomCursors()
+            @Sparse var version: MessageVersion?
 
             static var blank: Extras { Extras() }
-            var isBlank: Bool { _producers.isBlank && _stream.isBlank && cursors.count == 0 }
+            var isBlank: Bool { _producers.isBlank && _stream.isBlank && cursors.count == 0 && _version.isBlank }
         }
 
         var epoch: UInt64
@@ -61,6 +62,12 @@ extension PartitionState {
         var cursors: RoomCursors {
             @inline(__always) get { extras.cursors }
             _modify { yield &extras.cursors }
+        }
+
+        /// That of the last message that had one.
+        var version: MessageVersion? {
+            get { $extras?.version }
+            set { extras.version = newValue }
         }
 
         /// Nil unless the room was written through the Durable Streams protocol.
@@ -175,7 +182,8 @@ extension PartitionState {
             var addedBytes: Int
             var hasNewLogStart: Bool
             var isEmpty: Bool
-            var isEditable: Bool
+            /// The room also folds or counts its messages.
+            var keepsMore: Bool
             /// When the message makes something expire at the latest, or `.max` for never.
             var due: Timestamp
         }
@@ -209,7 +217,7 @@ extension PartitionState {
                 addedBytes: bodyLength + overheadPerMessage,
                 hasNewLogStart: anchors.first?.offset != start,
                 isEmpty: isEmpty,
-                isEditable: policy.edits != nil,
+                keepsMore: policy.edits != nil || policy.keepsReadMarkers,
                 // Once a consumer's backlog reaches its limit, its oldest messages are subject to retention again.
                 due: isHeld ? min(expiry, nextTrim) : expiry
             )

@@ -37,6 +37,7 @@ extension PartitionState {
             rooms[slot].epoch = part.epoch
             changeKeys(in: slot) { $0.producers = ProducerRegistry() }
             rooms[slot].cursors = RoomCursors()
+            if readRooms.isOccupied(slot) { readRooms[slot] = ReadRoom() }
             rooms[slot].lineage = EpochLineage()
             rooms[slot].skip(to: part.first)
         } else if part.publications.isEmpty, part.first > rooms[slot].next {

@@ -11,11 +11,14 @@ package struct BuiltInCall: Equatable, Sendable {
         case describeMember(ArraySlice<UInt8>)
         case acknowledge(StreamPosition)
         case refuse(StreamPosition, reason: ArraySlice<UInt8>)
+        case unread(UnreadRequest)
+        case markRead(MarkRequest)
     }
 
     /// The method that only replies, with which a client measures the round trip.
     package static let ping = "vencejo.ping"
 
+    /// Empty for a call about many rooms.
     package let channel: ArraySlice<UInt8>
     package let action: Action
 
@@ -43,6 +46,10 @@ package struct BuiltInCall: Equatable, Sendable {
             request.isCall = true
             channel = request.channel
             action = .history(request)
+        case "vencejo.unread": (channel, action) = ([], .unread(try UnreadRequest(data, limits, namesUser: false)))
+        case "vencejo.mark_read":
+            let request = try MarkRequest(data, limits, namesUser: false)
+            (channel, action) = (request.channel, .markRead(request))
         case "vencejo.presence":
             let member = try ServerAPI.decodeMemberData(data, limits: limits)
             channel = member.channel

@@ -121,6 +121,8 @@ package struct SubscribeRequest: Equatable, Sendable {
     package var isFolded = false
     /// Likewise: only get the changes to messages that have passed the filter.
     package var filtersChanges = false
+    /// Likewise: whether a channel that ends in `*` stands for all rooms with that prefix. Nil if it does not say.
+    package var isPrefix: Bool?
     /// JSON for the application.
     package var data: ArraySlice<UInt8> = []
     /// Our extension: at-least-once delivery with acknowledgements.
@@ -162,6 +164,8 @@ package struct HistoryRequest: Equatable, Sendable {
     package var isFolded = false
     /// Our extension: only the message with this offset, unless it is 0.
     package var offset: UInt64 = 0
+    /// The filter that the server has set for the client. The node fills it in.
+    package var serverFilter: TagFilter?
     /// It has come as an `rpc` command, and is answered like one.
     package var isCall = false
 }

@@ -15,6 +15,7 @@ package struct PublishRequest: Equatable, Sendable {
         var expectedPosition: StreamPosition?
         var target: ChangeTarget?
         var unsupported: [StaticStringName] = []
+        var extras = PublishExtras()
     }
 
     /// It is copied before it is changed, if it is shared.
@@ -87,6 +88,13 @@ package struct PublishRequest: Equatable, Sendable {
         @inline(__always) set { if mayHaveOptions || !newValue.isEmpty { open().options.unsupported = newValue } }
     }
 
+    package var extras: PublishExtras {
+        get { box?.options.extras ?? PublishExtras() }
+        set { open().options.extras = newValue }
+    }
+
+    @inline(__always) package var hasExtras: Bool { box?.options.extras.isEmpty == false }
+
     private var options: Options { box?.options ?? Options() }
 
     @inline(never) private mutating func open() -> Box {
@@ -101,6 +109,23 @@ package struct PublishRequest: Equatable, Sendable {
             b.channel, b.data, b.isBinary, b.isRemoval, b.options
         )
     }
+}
+
+/// What only the server API, `vencejo.publish` or the publish hook can add to a new message.
+package struct PublishExtras: Equatable, Sendable {
+    /// The user in whose name a backend publishes, and that user's info as JSON.
+    package var user: ArraySlice<UInt8> = []
+    package var info: ArraySlice<UInt8> = []
+    /// The id of a connection that does not get the message.
+    package var excludedClient: ArraySlice<UInt8> = []
+    package var skipsHistory = false
+    /// 0 for none.
+    package var version: UInt64 = 0
+    package var versionEpoch: ArraySlice<UInt8> = []
+
+    package init() {}
+
+    var isEmpty: Bool { user.isEmpty && excludedClient.isEmpty && !skipsHistory && version == 0 }
 }
 
 /// `"producer": {"id": "…", "epoch": n, "seq": n}`: identifies a producer's publishes, to keep their order and to

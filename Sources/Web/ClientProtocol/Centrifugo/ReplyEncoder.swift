@@ -312,6 +312,9 @@ package enum ReplyEncoder {
         as format: ClientFormat,
         to out: inout some ByteSink
     ) {
+        guard format == .protobuf else {
+            return reply(id, "rpc", 13, format, &out) { $0.message("data", 1, &$1, result.write) }
+        }
         appendRPC(id: id, data: MessageWriter.encode(.json, result.write)[...], as: format, to: &out)
     }
 }

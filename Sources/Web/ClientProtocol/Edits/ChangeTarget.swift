@@ -60,9 +60,10 @@ extension PublishRequest {
 
 extension SubscribeRequest {
     /// Reads our members of `data`, the only field that SDKs leave to the application.
-    package mutating func readFoldingFromData() {
+    package mutating func readOptionsFromData() {
         let members = data.isEmpty ? nil : try? JSONMembers(Array(data))
         isFolded = members?.isTrue("vencejo.folded") == true
         filtersChanges = members?.isTrue("vencejo.filter_changes") == true
+        if let members, members.has("vencejo.prefix") { isPrefix = members.isTrue("vencejo.prefix") }
     }
 }

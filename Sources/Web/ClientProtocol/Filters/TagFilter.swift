@@ -52,6 +52,14 @@ package struct TagFilter: Hashable, Sendable {
         }
     }
 
+    private init(root: Node, cost: Int) { (self.root, self.cost) = (root, cost) }
+
+    /// The filter that passes what both pass. Nil stands for one that passes everything.
+    package static func both(_ one: TagFilter?, _ other: TagFilter?) -> TagFilter? {
+        guard let one, let other, one != other else { return one ?? other }
+        return TagFilter(root: .every([one.root, other.root]), cost: one.cost + other.cost)
+    }
+
     static func refusal(_ reason: String) -> ClientError { ClientError(code: 107, message: "bad filter: " + reason) }
 
     private static func compile(_ node: FilterNode, depth: Int, cost: inout Int) throws(ClientError) -> Node {

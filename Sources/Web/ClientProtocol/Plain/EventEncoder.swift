@@ -8,8 +8,24 @@ package enum EventEncoder {
         room: ArraySlice<UInt8>,
         to out: inout some ByteSink
     ) {
-        let isChange = publication.isChange && publication.change?.isFolded == false
-        event(isChange ? "change" : nil, room, &out) { publication.write(&$0, &$1) }
+        event(name(of: publication), room, &out) { publication.write(&$0, &$1) }
+    }
+
+    /// - Parameter channel: the subscription's name, which ends in `*`.
+    package static func append(_ push: PrefixPush, under channel: ArraySlice<UInt8>, to out: inout some ByteSink) {
+        switch push {
+        case .publication(let publication, let room, let epoch):
+            event(name(of: publication), room, &out) { fields, out in
+                if let epoch { fields.epoch("epoch", 0, epoch, &out) }
+                publication.write(&fields, &out)
+            }
+        case .read(let row, let room): event("read", room, &out) { row.write(of: room, &$0, &$1) }
+        case .missed: event("missed", channel, &out) { _, _ in }
+        }
+    }
+
+    private static func name(of publication: borrowing OutgoingPublication) -> StaticString? {
+        publication.isChange && publication.change?.isFolded == false ? "change" : nil
     }
 
     /// `epoch` is nil if the room has no positions.

@@ -6,7 +6,7 @@ import Primitives
 /// The caller holds the request that they go into, so that it need not be copied out.
 struct PublishFields {
     /// The fields that `take` supports, and their types, for error messages.
-    /// `ttl_ms`, `producer` and those for scheduling are our own.
+    /// `ttl_ms`, `producer`, and those from `publish_at_ms` on are our own.
     private static let known: [(name: StaticString, form: String)] = [
         ("channel", ServerAPI.channelForm),
         ("data", "JSON with at most 64 levels"),
@@ -18,14 +18,20 @@ struct PublishFields {
         ("skip_history", "true or false"),
         ("delta", "true or false"),
         ("version", "a whole number"),
-        ("version_epoch", "a string"),
+        ("version_epoch", "a string of at most 255 bytes"),
         ("publish_at_ms", "a whole number of milliseconds since 1970, not of seconds"),
         ("publish_at", ISOTime.form),
         ("delay_ms", "a whole number of milliseconds, at most ten years"),
         ("schedule_id", ServerAPI.scheduleIDForm),
+        ("user", ServerAPI.userForm),
+        ("info", "JSON of at most \(infoLimit) bytes"),
+        ("exclude_client", "the id of a connection"),
     ]
     private static let knownOfBroadcast: [(name: StaticString, form: String)] =
         [("channels", "a list of at most \(ServerAPI.channelLimit) names of rooms")] + Array(known.dropFirst())
+
+    /// As in a token.
+    private static let infoLimit = 4096
 
     private let limits: ClientProtocolLimits
     private let isBroadcast: Bool
@@ -69,8 +75,18 @@ struct PublishFields {
         _ request: inout PublishRequest
     ) throws(JSONError) {
         switch name {
-        case "idempotency_key", "ttl_ms", "tags", "skip_history", "version", "version_epoch":
-            try request.member(name, &reader, limits)
+        case "idempotency_key", "ttl_ms", "tags": try request.member(name, &reader, limits)
+        case "skip_history": if try reader.boolean() { request.extras.skipsHistory = true }
+        case "version": if case let version = try reader.number(), version > 0 { request.extras.version = version }
+        case "version_epoch":
+            if case let text = try reader.text(limit: 255), !text.isEmpty { request.extras.versionEpoch = text }
+        case "user": request.extras.user = try reader.text(limit: ServerAPI.userLimit)
+        case "info":
+            request.extras.info = try reader.raw()
+            if request.extras.info.count > PublishFields.infoLimit { reader.isBad = true }
+        case "exclude_client":
+            request.extras.excludedClient = try reader.text()
+            if !MessageTags.isClientID(request.extras.excludedClient) { reader.isBad = true }
         case "channels" where isBroadcast:
             var names: [ArraySlice<UInt8>] = []
             try reader.list(limit: ServerAPI.channelLimit) { [limit = limits.channel] (reader) throws(JSONError) in
@@ -144,7 +160,15 @@ struct PublishFields {
         payload.assign(to: &request, limits.base64JSON)
         if let problem = payload.problem { note(problem) }
         if time > 0 || delay != nil || scheduleID != nil { finishSchedule(of: &request) }
+        if request.mayHaveOptions { check(request.extras, isScheduled: request.schedule != nil) }
         if let problem { throw BodyRefusal(isJSON: true, message: problem) }
+    }
+
+    @inline(never) private mutating func check(_ extras: PublishExtras, isScheduled: Bool) {
+        if extras.user.isEmpty, !extras.info.isEmpty { note("info describes a user: name the user too") }
+        if isScheduled, extras.skipsHistory || extras.version > 0 {
+            note("a scheduled message has neither skip_history nor a version: leave them out")
+        }
     }
 
     @inline(never) private mutating func finishSchedule(of request: inout PublishRequest) {

@@ -90,6 +90,10 @@ package enum ServerResult: Sendable {
     case webhookRetry
     /// `isComplete`: the message and the cluster's copies of it have left the disks.
     case erased(isComplete: Bool)
+    /// See `UnreadList`. `cursor` is nil on the last page.
+    case unread(rows: [UInt8], cursor: ArraySlice<UInt8>?)
+    /// Where the read marker is now.
+    case marked(epoch: UInt64, offset: UInt64)
 
     /// The name of the result among the replies of a batch.
     fileprivate var name: StaticString {
@@ -99,6 +103,9 @@ package enum ServerResult: Sendable {
         case .changed(.append, _, _, _): "message_append"
         case .changed(.remove, _, _, _): "message_remove"
         case .erased: "message_erase"
+        case .unread: "unread"
+        case .marked: "mark_read"
+        case .sessions(.revoke, _): "revoke"
         case .broadcast: "broadcast"
         case .batch, .pipeline: "batch"
         case .changes: "map_read_stream"
@@ -167,6 +174,12 @@ package enum ServerResult: Sendable {
         case .table(_, let result): result.write(&fields, &out)
         case .erased(let isComplete): fields.boolean("complete", 0, isComplete, &out)
         case .webhookRetry: break
+        case .unread(let rows, let cursor):
+            fields.message("channels", 0, encoded: rows, &out)
+            if let cursor { fields.text("cursor", 0, cursor, &out) }
+        case .marked(let epoch, let offset):
+            fields.epoch("epoch", 0, epoch, &out)
+            fields.number("marker", 0, offset, &out)
         }
     }
 }

@@ -30,6 +30,9 @@ package enum ServerMethod: String, CaseIterable, Sendable {
     case messageAppend = "message_append"
     case messageRemove = "message_remove"
     case messageErase = "message_erase"
+    case unread
+    case markRead = "mark_read"
+    case revoke
 
     var needsFields: Bool { self != .info && self != .channels && self != .connections }
 }
@@ -63,6 +66,8 @@ package enum ServerCall: Equatable, Sendable {
     indirect case table(TableCall)
     /// Sends a webhook's dead letters again.
     case webhookRetry(name: String)
+    indirect case unread(UnreadRequest)
+    indirect case markRead(MarkRequest)
 
     /// The calls that this one consists of, in order. Each of them is one request to the broker, or to all nodes.
     package var steps: [ServerCall] {
@@ -112,12 +117,12 @@ package enum ServerCall: Equatable, Sendable {
     /// How many lists the result has.
     var listCount: Int {
         switch self {
-        case .history, .changes, .presence, .scheduled: 1
+        case .history, .changes, .presence, .scheduled, .unread: 1
         case .sessions(let call): [.connections, .channels, .info].contains(call.method) ? 1 : 0
         case .table(let call): call.method == .mapReadState ? 1 : 0
         case .batch(let calls, _), .pipeline(let calls): calls.reduce(0) { $0 + $1.listCount }
         case .publish, .broadcast, .invalid, .presenceStats, .historyRemove, .unschedule, .report, .webhookRetry: 0
-        case .erase: 0
+        case .erase, .markRead: 0
         }
     }
 }
@@ -157,8 +162,10 @@ extension ServerAPI {
         case .presenceStats: return .presenceStats(channel: try readRoom(body, limits, []) { _, _ in })
         case .historyRemove: return .historyRemove(channel: try readRoom(body, limits, []) { _, _ in })
         case .scheduled: return try decodeScheduled(body, limits)
+        case .unread: return .unread(try UnreadRequest(body, limits, namesUser: true))
+        case .markRead: return .markRead(try MarkRequest(body, limits, namesUser: true))
         case .unschedule: return try decodeUnschedule(body, limits)
-        case .subscribe, .unsubscribe, .disconnect, .refresh, .connections, .channels, .info, .report:
+        case .subscribe, .unsubscribe, .disconnect, .refresh, .connections, .channels, .info, .report, .revoke:
             let isEmpty = !method.needsFields && ["", "null", "[]"].contains { body.elementsEqual($0.utf8) }
             guard let call = try SessionCall(method, isEmpty ? ArraySlice("{}".utf8) : body, limits: limits) else {
                 preconditionFailure("\(method) has no fields")

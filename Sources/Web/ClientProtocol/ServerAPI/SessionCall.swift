@@ -16,6 +16,9 @@ package struct SessionCall: Equatable, Sendable {
         case info
         /// Sums a room's delivery statistics.
         case report(channel: ArraySlice<UInt8>)
+        /// Refuses the user's tokens so far for a period such as `1h`, or with `isUndone`, accepts them again. The
+        /// cluster records that, so the call is not passed to other nodes.
+        case revoke(period: String?, isUndone: Bool)
     }
 
     /// The maximum number of connections in one list.
@@ -126,7 +129,7 @@ private struct SessionFields {
         "recover_since": #"an object of "offset", a whole number, and "epoch", a string"#,
         "whitelist": "a list of at most 1,000 ids of connections",
         "disconnect": #"an object of "code", from 3000 to 4999, and "reason", a string of at most 123 bytes"#,
-        "expired": "true or false",
+        "expired": "true or false", "undo": "true or false", "for": #"a string such as "1h": how long tokens last"#,
         "expire_at": "a number of seconds since 1970, not of milliseconds, or " + ISOTime.form,
         "b64info": "a base64 string of at most 16 KiB", "b64data": "a base64 string",
         "expression": "empty: choose by user, client, channel or address",
@@ -150,6 +153,7 @@ private struct SessionFields {
         case .channels: ["pattern"]
         case .info: []
         case .report: ["channel"]
+        case .revoke: ["user", "for", "undo"]
         default: nil
         }
     }
@@ -159,6 +163,8 @@ private struct SessionFields {
     private var subscription = ServerSubscription()
     private var farewell = Disconnect.forceDisconnect
     private var isExpired = false
+    private var isUndone = false
+    private var period: String?
     private var end: UInt64 = 0
     private var order: ConnectionOrder?
     private var hasCursor = false
@@ -194,6 +200,8 @@ private struct SessionFields {
             filter.spared = spared
         case "disconnect": farewell = try SessionFields.disconnect(&reader)
         case "expired": isExpired = try reader.boolean()
+        case "undo": isUndone = try reader.boolean()
+        case "for": period = String(decoding: try reader.text(limit: 64), as: UTF8.self)
         case "expire_at":
             end = try reader.time(unit: 1000)
             if SessionFields.millisecondTimes.contains(end / 1000) { reader.isBad = true }
@@ -231,6 +239,9 @@ private struct SessionFields {
         switch method {
         case .channels: return .channels(pattern: pattern)
         case .info: return .info
+        case .revoke:
+            guard !filter.choosesAll else { throw BodyRefusal(isJSON: true, message: "whose tokens? user is missing") }
+            return .revoke(period: period, isUndone: isUndone)
         case .report:
             filter.room = channel
             try expectFilter("channel")

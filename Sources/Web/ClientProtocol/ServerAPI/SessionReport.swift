@@ -79,6 +79,7 @@ package struct SessionReport: Equatable, Sendable {
         case .report:
             deliveries.write(&fields, &out)
             fields.number("num_clients", 0, UInt64(matched), &out)
+        case .revoke: break
         default: fields.number("num_clients", 0, UInt64(matched), &out)
         }
         if !unreached.isEmpty { fields.texts("unreached", unreached.sorted().map { Array($0.utf8) }, &out) }

@@ -88,20 +88,29 @@ final class AccessPolicy {
         return .overloaded
     }
 
-    /// Returns an error if a request has fields of Centrifugo that are not supported and would change its meaning.
-    func refusal(ofUnsupported names: [String], in room: RoomName) -> ClientError? {
-        var reasons: [String] = []
-        for name in names {
-            switch name {
-            case "skip_history":
-                // Rooms of this class keep no history, so there is nothing to skip.
-                guard context.broker.policy(for: room).deliveryClass.isLogged else { continue }
-                reasons.append("skip_history (this room keeps every message; rooms of class best_effort keep none)")
-            case "version", "version_epoch": reasons.append("\(name) (every message is delivered, in publish order)")
-            default: reasons.append(name)
-            }
+    /// Returns an error if a message's extras cannot be obeyed. As in Centrifugo, `skip_history` and `version` mean
+    /// nothing in a room without a history.
+    ///
+    /// - Parameter isPossible: false if the request has no way to pass them on.
+    func refusal(ofExtrasIn request: PublishRequest, isPossible: Bool = true) -> ClientError? {
+        let extras = request.extras
+        // An older node would deliver the message to that connection.
+        if !extras.excludedClient.isEmpty, context.broker.acceptsEdits,
+            let error = context.refusal(ofManyRooms: "exclude_client")
+        {
+            return error
         }
-        return reasons.isEmpty ? nil : PublishRequest.refusal(of: reasons)
+        guard extras.skipsHistory || extras.version > 0,
+            context.broker.policy(for: RoomName(request.channel)).deliveryClass.isLogged
+        else { return nil }
+        let name = extras.skipsHistory ? "skip_history" : "version"
+        return isPossible ? context.refusal(ofManyRooms: name) : PublishRequest.refusal(of: [name + " in this request"])
+    }
+
+    /// Whose read markers a client has. Without authentication, its name is its own claim.
+    func reader(_ identity: Identity) -> UserKey? {
+        let isNamed = !identity.user.isEmpty && (identity.hasProvenName || !context.configuration.knowsUsers)
+        return isNamed ? UserKey(user: identity.user) : nil
     }
 
     func isKeyed(_ room: RoomName) -> Bool {

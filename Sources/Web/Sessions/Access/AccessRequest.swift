@@ -12,6 +12,9 @@ struct AccessRequest {
         case subscribe(ClientConnection)
         /// Reading a room's history or table.
         case read
+        /// Following all rooms whose names begin like this one without its final `*`, or without a connection,
+        /// listing them. Each room is judged when it comes up: see `RoomGate.pass(for:under:)`.
+        case prefix(ClientConnection?)
         case presence
         /// Messages that are accepted or refused together. A write to a stream may have none.
         case publish(count: Int, largest: Int, isKeyed: Bool)
@@ -25,7 +28,7 @@ struct AccessRequest {
         /// The permission that it needs, and under which it is audited.
         var action: Action {
             switch self {
-            case .subscribe, .read, .listScheduled: .read
+            case .subscribe, .read, .prefix, .listScheduled: .read
             case .presence: .presence
             case .publish, .describeMember, .unschedule, .manage: .publish
             }
@@ -36,7 +39,7 @@ struct AccessRequest {
     let operation: Operation
     let room: RoomName
     /// What has admitted the client to the room, beyond the permissions of its identity.
-    var grant: RoomGrant.Source?
+    var grant: RoomGrant.Terms?
     /// How many rooms of its kind the connection has already. Nil unless the request adds another, near the limit.
     var heldRooms: Int?
     /// The client's subscription lets it publish to the room, whatever the namespace says.
@@ -46,6 +49,8 @@ struct AccessRequest {
     /// Nil unless a publish changes an earlier message.
     var change: ChangeTarget.Kind?
     var isErasure = false
+    /// The protocol obeys the `PublishExtras` that a hook adds.
+    var takesExtras = false
     /// The caller records the request in the audit log, once it knows the outcome.
     var isAuditedLater = false
     var progress = RoomGate.Progress()
@@ -67,7 +72,7 @@ struct AccessRequest {
     /// What the audit log calls the request. Empty for an ordinary publish or read.
     var auditedOperation: String {
         switch operation {
-        case .subscribe, .read, .presence, .describeMember: ""
+        case .subscribe, .read, .prefix, .presence, .describeMember: ""
         case .publish(0, _, _): "change_stream"
         case .publish: change.map { "message_" + $0.rawValue } ?? ""
         case .listScheduled: "scheduled"
@@ -86,10 +91,18 @@ struct RoomGrant {
         case hook
     }
 
+    /// What the gate needs of a grant.
+    struct Terms {
+        let source: Source
+        let filter: TagFilter?
+    }
+
     var details = RoomDetails()
     /// When it expires, in milliseconds since 1970. Nil: never.
     var end: Timestamp?
     let source: Source
+
+    var terms: Terms { Terms(source: source, filter: details.filter) }
 }
 
 /// Why a client may not read a room or publish to it, in the terms of each kind of protocol.

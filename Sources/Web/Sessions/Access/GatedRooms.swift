@@ -45,6 +45,29 @@ struct GatedRooms {
         return broker.followRoster(of: pass.room)
     }
 
+    /// The pass is for the prefix with a final `*`. Every room that comes up needs one of its own.
+    func subscribe(toPrefix pass: RoomPass) -> Bool {
+        precondition(pass.mayRead)
+        return broker.subscribePrefix(pass.room.withoutStar)
+    }
+
+    func unread(_ token: RequestToken, of user: UserKey, in passes: RoomPasses, byTags: Bool) {
+        broker.unread(token, query: UnreadQuery(user: user, rooms: .named(passes.admitted), countsByTags: byTags))
+    }
+
+    /// As with `subscribe(toPrefix:)`, every room in the answer needs a pass of its own.
+    func unread(_ token: RequestToken, of user: UserKey, under pass: RoomPass, after: RoomName, byTags: Bool) {
+        precondition(pass.mayRead)
+        let rooms = UnreadQuery.Selection.prefix(pass.room.withoutStar, after: after)
+        broker.unread(token, query: UnreadQuery(user: user, rooms: rooms, countsByTags: byTags))
+    }
+
+    /// Whoever may read a room may keep a marker there.
+    func markRead(_ token: RequestToken, _ pass: RoomPass, for user: UserKey, upTo position: Position) {
+        precondition(pass.mayRead)
+        broker.perform(token, .markRead(pass.room, user, upTo: position))
+    }
+
     // MARK: Writing
 
     @inline(__always)
@@ -65,6 +88,11 @@ struct GatedRooms {
             idempotencyKey: idempotencyKey,
             author: author
         )
+    }
+
+    func publish(_ token: RequestToken, _ pass: RoomPass, _ command: PublishCommand, skipsHistory: Bool) {
+        precondition(pass.mayWrite && pass.room == command.room)
+        broker.publish(token, command, skipsHistory: skipsHistory)
     }
 
     func change(_ token: RequestToken, _ pass: RoomPass, _ command: PublishCommand) {

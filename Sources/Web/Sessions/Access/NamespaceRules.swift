@@ -19,6 +19,8 @@ final class NamespaceRules {
     var isKeyed = false
     var reportsMembers = false
     var countsDeliveries = false
+    var allowsPrefixes = false
+    var keepsReadMarkers = false
     var presence = PresenceRules()
     var recovery = RecoveryMode.stream
 
@@ -37,6 +39,8 @@ final class NamespaceRules {
         isKeyed = namespace.table != nil
         reportsMembers = namespace.reportsMembers
         countsDeliveries = namespace.countsDeliveries
+        allowsPrefixes = namespace.allowsPrefixes
+        keepsReadMarkers = namespace.keepsReadMarkers
         presence = namespace.presence
         recovery = namespace.recovery
     }
@@ -131,7 +135,9 @@ final class NamespaceIndex {
         -> PolicyRefusal?
     {
         // Dead letters originate in a room with different rules, so no namespace grants access to them.
-        let hasDeadLetters = !deadLetterRooms.isEmpty && deadLetterRooms.contains(room)
-        return Access.decide(identity, action, room, under: hasDeadLetters ? .tokensOnly : rules.access)
+        if !deadLetterRooms.isEmpty, deadLetterRooms.contains(room) {
+            return Access.decide(identity, action, room, under: .tokensOnly)
+        }
+        return Access.decide(identity, action, room, under: rules.access)
     }
 }

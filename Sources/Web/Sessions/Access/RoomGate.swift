@@ -26,9 +26,20 @@ struct RoomPass {
     let mayRead: Bool
     let mayWrite: Bool
 
-    fileprivate init(_ room: RoomName, isWrite: Bool) { (self.room, mayRead, mayWrite) = (room, !isWrite, isWrite) }
+    /// What the server hides from the reader. Only sessions get a pass that has one.
+    private(set) var filter: TagFilter?
+
+    fileprivate init(_ room: RoomName, isWrite: Bool, filter: TagFilter? = nil) {
+        (self.room, mayRead, mayWrite, self.filter) = (room, !isWrite, isWrite, filter)
+    }
 
     init(exempt exemption: Exemption, _ room: RoomName) { (self.room, mayRead, mayWrite) = (room, true, true) }
+
+    func narrowed(by other: TagFilter?) -> RoomPass {
+        var pass = self
+        pass.filter = TagFilter.both(filter, other)
+        return pass
+    }
 }
 
 /// Decides on every subscribe, read and publish of every web protocol. `decide` has the rules, in their order.
@@ -71,7 +82,38 @@ final class RoomGate {
     /// Admits a request for good. What still needs the consent of a hook is refused.
     func admit(_ request: AccessRequest, _ allowance: inout PublishAllowance) throws(RoomRefusal) -> RoomPass {
         _ = try decide(request, isFinal: true, &allowance)
-        return RoomPass(request.room, isWrite: request.operation.action == .publish)
+        let action = request.operation.action
+        guard action == .read else { return RoomPass(request.room, isWrite: action == .publish) }
+        guard request.identity.hasFilters || request.grant != nil else { return RoomPass(request.room, isWrite: false) }
+        let filter = TagFilter.both(request.identity.filter(in: request.room), request.grant?.filter)
+        guard filter == nil || request.isFromSession else {
+            let error = ClientError.unfilterable("in a durable stream, and the server has set one: use /sse")
+            context.diagnostics.refused(request.identity, in: request.room, error.message)
+            throw RoomRefusal(error, .forbidden)
+        }
+        return RoomPass(request.room, isWrite: false, filter: filter)
+    }
+
+    /// Returns the identity for `RoomPasses`, unless its credentials are no longer good.
+    func reader(_ identity: Identity) -> Identity? {
+        authenticator.isRevoked(identity) || identity.end.map { $0 <= context.wall } == true ? nil : identity
+    }
+
+    /// Admits a reader to one room of a prefix for which she has been admitted, as if she had subscribed to that room.
+    /// A refusal is not recorded, because she has not asked for the room.
+    ///
+    /// - Parameter grant: the hook's consent to the prefix. It covers the rooms that the same hook guards.
+    func pass(for room: RoomName, under prefix: RoomName, _ identity: Identity, grant: RoomGrant.Terms?) -> RoomPass? {
+        let namespaces = context.namespaces
+        let rules = namespaces[namespaces.row(of: room)]
+        var ofPrefix: NamespaceRules { namespaces[namespaces.row(of: prefix)] }
+        // The audit log has a line for the prefix only if that is in the audited namespace.
+        guard identity.isBackend || rules.allowsPrefixes, !rules.isAudited || rules === ofPrefix else { return nil }
+        if let reason = namespaces.decide(.read, in: room, under: rules, by: identity) {
+            guard reason == .hook, grant != nil, rules.settings.hooks.subscribe == ofPrefix.settings.hooks.subscribe
+            else { return nil }
+        }
+        return RoomPass(room, isWrite: false, filter: TagFilter.both(identity.filter(in: room), grant?.filter))
     }
 
     /// The same for a request that has no rate limit, or that was screened.
@@ -140,10 +182,12 @@ final class RoomGate {
         }
         var reason: PolicyRefusal?
         switch request.operation {
-        case .subscribe, .read, .presence:
-            guard request.grant != .token else { return false }
+        case .subscribe, .read, .presence, .prefix:
+            guard request.grant?.source != .token else { return false }
             reason = refusal(of: request.operation.action)
-            if reason == .hook, request.grant == .hook { return false }
+            if reason == .hook, request.grant != nil { return false }
+            // A token may open some of the rooms.
+            if case .prefix = request.operation, reason != .hook, request.identity.hasGrants { return false }
         case .publish(let count, _, _):
             // Without a session, no user could own the message.
             if request.change != nil, !request.isFromSession, !request.identity.isBackend {
@@ -190,6 +234,11 @@ final class RoomGate {
             else { return }
             let reason = "the room has no presence: its namespace needs presence = true, which Redis mode does not have"
             throw RoomRefusal(ClientError(code: 108, message: reason), .badRequest)
+        case .prefix:
+            if let error = context.refusal(ofManyRooms: "prefixes") { throw RoomRefusal(error, .badRequest) }
+            guard !rules.allowsPrefixes, !request.identity.isBackend else { return }
+            let reason = "a prefix needs a namespace that sets prefix_subscriptions = true, and has to lie within it"
+            throw RoomRefusal(ClientError(code: 108, message: reason), .badRequest)
         case .subscribe, .read, .describeMember, .listScheduled, .unschedule, .manage: break
         }
     }
@@ -213,7 +262,7 @@ final class RoomGate {
             try rates.charge(max(1, count), for: request, namespace, rules, &allowance)
             try rates.shedLoad(max(1, count), ofBytes: largest, for: request, &allowance)
         case .describeMember: try rates.charge(1, for: request, namespace, rules, &allowance)
-        case .subscribe, .read, .presence, .listScheduled, .unschedule, .manage: break
+        case .subscribe, .read, .prefix, .presence, .listScheduled, .unschedule, .manage: break
         }
     }
 
@@ -225,9 +274,12 @@ final class RoomGate {
 
     private func chargeSubscription(for request: AccessRequest, _ namespace: Int32) throws(RoomRefusal) {
         try checkRoomLimit(for: request)
-        if case .subscribe(let connection) = request.operation, !connection.acquirePermit(inNamespace: namespace) {
+        switch request.operation {
+        case .subscribe(let connection), .prefix(let connection?):
+            guard !connection.acquirePermit(inNamespace: namespace) else { return }
             policy.deny(.read, request.room, to: request.identity, because: .namespaceQuota)
             throw RoomRefusal(limit: .namespaceFull)
+        default: break
         }
     }
 
@@ -310,9 +362,38 @@ final class RoomGate {
         let hook: HookEndpoint?
         do { hook = try screen(request) } catch { return done(.failure(error)) }
         guard let hook else { return done(.success(nil)) }
+        var data = data
+        if case .prefix = request.operation, data.isEmpty { data = ArraySlice(#"{"vencejo.prefix":true}"#.utf8) }
         backends.call(hook, HookRequest(caller: caller(), room: request.room, data: data)) { [self] answer in
             done(Result { () throws(RoomRefusal) -> RoomGrant? in try grant(in: answer, to: request) })
         }
+    }
+
+    /// The same for many requests, as long as they are `wanted`. A call's timeout includes its wait for a connection to
+    /// the backend, so only `max_queue` of them wait at a time.
+    func consult(
+        aboutEach requests: [AccessRequest],
+        for caller: HookCaller,
+        while wanted: @escaping () -> Bool,
+        each: @escaping (RoomName, Result<RoomGrant?, RoomRefusal>) -> Void,
+        then done: @escaping () -> Void
+    ) {
+        var (unasked, pending, isAsking) = (requests[...], 0, false)
+        func askMore() {
+            guard !isAsking else { return }
+            isAsking = true
+            while wanted(), pending < context.configuration.maxQueue, let request = unasked.popFirst() {
+                pending += 1
+                consult(about: request, for: caller) { result in
+                    pending -= 1
+                    each(request.room, result)
+                    askMore()
+                }
+            }
+            isAsking = false
+            if pending == 0, wanted() { done() }
+        }
+        askMore()
     }
 
     private func grant(in answer: HookBackends.Answer, to request: AccessRequest) throws(RoomRefusal) -> RoomGrant {
@@ -364,6 +445,22 @@ final class RoomGate {
         }
         if !result.idempotencyKey.isEmpty { message.idempotencyKey = result.idempotencyKey[...] }
         if !result.key.isEmpty, message.key != nil { message.key = result.key }
+        if result.skipsHistory || result.version > 0 {
+            message.extras.skipsHistory = result.skipsHistory
+            (message.extras.version, message.extras.versionEpoch) = (result.version, result.versionEpoch[...])
+            // Only the SDKs' new messages can have these.
+            if let error = policy.refusal(
+                ofExtrasIn: message,
+                isPossible: request.takesExtras && !isChange && message.key == nil
+            ) {
+                context.recordRefusal(
+                    .backend,
+                    "the result of a hook is \(error.message)",
+                    client: request.identity.logName
+                )
+                throw RoomRefusal(error, .badRequest)
+            }
+        }
         request.progress.approvals += 1
         return (message, request)
     }
@@ -382,7 +479,8 @@ final class RoomGate {
             }
             throw RoomRefusal(refusal)
         case .success(let result):
-            guard let error = policy.refusal(ofUnsupported: result.unsupported, in: request.room) else { return result }
+            guard !result.unsupported.isEmpty else { return result }
+            let error = PublishRequest.refusal(of: result.unsupported)
             let client = request.identity.logName
             context.recordRefusal(.backend, "the result of a hook is \(error.message)", client: client)
             throw RoomRefusal(error, .badRequest)

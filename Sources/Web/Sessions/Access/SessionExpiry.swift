@@ -66,7 +66,11 @@ struct SessionExpiry {
                 return session.close(.expired)
             }
             session.extend(by: result)
-            if result.roles != nil || result.permissions != nil { session.gate.credentialsChanged() }
+            if result.roles != nil || result.permissions != nil {
+                session.gate.credentialsChanged()
+            } else if result.details.filter != nil {
+                session.gate.filtersChanged()
+            }
         }
     }
 
@@ -84,6 +88,9 @@ struct SessionExpiry {
             let deadline = schedule(result.end, of: expired)
             (session.memberships[row].tokenEnd, session.memberships[row].tokenDeadline) = (result.end, deadline)
             if !result.details.info.isEmpty { session.memberships[row].details.info = result.details.info }
+            guard let filter = result.details.filter, filter != expired.details.filter else { return }
+            session.memberships[row].details.filter = filter
+            session.gate.filtersChanged()
         }
     }
 

@@ -74,7 +74,7 @@ struct SessionGate {
         try edge.gate.screen(request(.subscribe(session.connection), in: room, grant: nil))
     }
 
-    /// Obtains the grant that a read of history or presence needs, if any. Pass it to `admit`.
+    /// Obtains the grant that a prefix, or a read of history or presence needs, if any. Pass it to `admit`.
     func query(
         _ operation: AccessRequest.Operation,
         in room: RoomName,
@@ -94,7 +94,7 @@ struct SessionGate {
             guard !session.hasEnded, case .success(let grant?) = result else { return done(result) }
             do throws(RoomRefusal) {
                 // The client may have sent a token with fewer permissions in the meantime.
-                try edge.gate.screen(request(operation, in: room, grant: grant.source))
+                try edge.gate.screen(request(operation, in: room, grant: grant.terms))
             } catch {
                 return done(.failure(error))
             }
@@ -106,7 +106,7 @@ struct SessionGate {
     func admit(
         _ operation: AccessRequest.Operation,
         in room: RoomName,
-        grant: RoomGrant.Source? = nil,
+        grant: RoomGrant.Terms? = nil,
         adding kind: RoomKind? = nil
     ) throws(RoomRefusal) -> RoomPass {
         var request = request(operation, in: room, grant: grant)
@@ -133,7 +133,7 @@ struct SessionGate {
         return standard.contains(room) ? nil : given - standard.count { session[$0]?.isServerSide == true }
     }
 
-    private func request(_ operation: AccessRequest.Operation, in room: RoomName, grant: RoomGrant.Source?)
+    func request(_ operation: AccessRequest.Operation, in room: RoomName, grant: RoomGrant.Terms?)
         -> AccessRequest
     {
         var request = AccessRequest(session.identity, operation, in: room)
@@ -141,16 +141,34 @@ struct SessionGate {
         request.isFromSession = true
         switch operation {
         // The grant for a current subscription covers these too.
-        case .read, .presence: if hasGrant(for: room) { request.grant = .token }
+        case .read, .presence:
+            guard let held = heldGrant(for: room) else { break }
+            request.grant = RoomGrant.Terms(source: held.source, filter: TagFilter.both(held.filter, grant?.filter))
+        case .prefix(nil): request.grant = grant ?? edge.prefixes.grant(of: session, covering: room)
         default: break
         }
         return request
+    }
+
+    private func heldGrant(for room: RoomName) -> RoomGrant.Terms? {
+        guard hasGrant(for: room) else { return edge.prefixes.grant(of: session, covering: room) }
+        return RoomGrant.Terms(source: .token, filter: session[room]?.grant?.filter)
+    }
+
+    /// A subscription token or a hook has set a filter for one of the session's rooms or prefixes.
+    var hasFilteredGrants: Bool { session.memberships.contains { $0.grant?.filter != nil } }
+
+    /// See `RoomGate.pass`. The filter of her own subscription to the room applies too.
+    func pass(for room: RoomName, under prefix: RoomName, grant: RoomGrant.Terms?) -> RoomPass? {
+        let own = session.row(of: room).flatMap { session.memberships.read($0) { $0.serverFilter } }
+        return edge.gate.pass(for: room, under: prefix, session.identity, grant: grant)?.narrowed(by: own)
     }
 
     /// Decides on a publish, and returns what to publish, which the backend may have changed.
     func publish(_ message: PublishRequest, _ done: @escaping Done<(message: PublishRequest, pass: RoomPass)>) {
         decide(in: RoomName(message.channel), isRead: false, done) { answer in
             var (request, allowance) = (request(publishing: message), borrowAllowance())
+            request.takesExtras = session is CentrifugoSession
             do throws(RoomRefusal) {
                 try edge.gate.refuseImitation(of: message, by: session.identity)
                 let hook: HookEndpoint?
@@ -225,7 +243,7 @@ struct SessionGate {
 
     /// A subscription token, the subscribe hook or the server API has admitted the client to the room.
     func hasGrant(for room: RoomName) -> Bool {
-        session[room].map { $0.hasToken && !$0.followsMembers } ?? false
+        session[room].map { $0.hasToken && !$0.followsMembers && !$0.isPrefix } ?? false
     }
 
     /// Applies the session's new credentials to its permit and its subscriptions.
@@ -240,11 +258,32 @@ struct SessionGate {
                 session.dialect?.expel(from: membership.name, .server)
             }
         }
+        filtersChanged()
+    }
+
+    /// Renews the subscriptions whose filters the server has changed. What a prefix shows may have changed too.
+    func filtersChanged() {
+        for membership in session.memberships where !membership.followsMembers && !session.hasEnded {
+            if membership.isPrefix {
+                edge.prefixes.announceMissed(to: session, under: membership.name)
+            } else if membership.serverFilter != filter(in: membership.name, grant: membership.grant) {
+                // Only an SDK can subscribe again without reconnecting.
+                guard session is CentrifugoSession, !membership.isServerSide else {
+                    return session.close(.insufficientState)
+                }
+                session.dialect?.expel(from: membership.name, .insufficientState)
+            }
+        }
+    }
+
+    /// The server's filter for a subscription with this grant.
+    func filter(in room: RoomName, grant: RoomGrant.Terms?) -> TagFilter? {
+        TagFilter.both(session.identity.filter(in: room), grant?.filter)
     }
 
     /// Checks a membership again, after the client's permissions have changed.
     private func stillAllows(_ membership: ClientSession.Membership) -> Bool {
-        if membership.hasToken, !membership.isGrantedByHook { return true }
+        if membership.isPrefix || membership.hasToken && !membership.isGrantedByHook { return true }
         let (room, action) = (membership.guardedRoom, membership.followsMembers ? Action.presence : .read)
         if membership.followsMembers, hasGrant(for: room) { return true }
         guard let reason = edge.policy.decide(action, in: room, by: session.identity),

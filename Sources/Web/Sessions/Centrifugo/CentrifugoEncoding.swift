@@ -1,6 +1,7 @@
 import ClientProtocol
 import HTTP
 import Primitives
+import Rooms
 
 /// The pushes of the Centrifugo client protocol.
 struct CentrifugoEncoding: PushEncoding {
@@ -13,6 +14,10 @@ struct CentrifugoEncoding: PushEncoding {
     func append(_ publication: borrowing RoomPublication, to out: inout ByteWriter) {
         let outgoing = tagged(publication.outgoing, withAttempt: publication.tagsAttempt)
         PushEncoder.appendPublication(channel: publication.room, outgoing, as: format, to: &out)
+    }
+
+    func append(_ push: PrefixPush, under channel: RoomName, to out: inout ByteWriter) {
+        PushEncoder.appendPublication(channel: channel.bytes, tagged(push.asPublication), as: format, to: &out)
     }
 
     func append(_ loss: MessageLoss, to out: inout ByteWriter) {

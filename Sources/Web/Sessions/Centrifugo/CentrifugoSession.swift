@@ -135,7 +135,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         state = .connected
     }
 
-    override var idleCode: UInt16? { 3000 }
+    override var idleCode: UInt16? { form.framing.isUnidirectional ? nil : 3000 }
     /// Every subscription to a stored room is confirmed as recoverable, whether or not the client asked for that.
     override var resumesByPosition: Bool { true }
     override var dialect: (any SessionProtocol)? { self }
@@ -277,6 +277,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
     func reply(_ id: UInt32, _ error: ClientError) {
         // SDKs refresh their tokens after these.
         if error != .tokenExpired, error != .expired { edge.diagnostics.answered(self, with: error.message) }
+        guard !form.framing.isUnidirectional else { return close(Disconnect(replacing: error)) }
         send { ReplyEncoder.appendError(id: id, error, as: format, to: &$0) }
     }
 
@@ -333,7 +334,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
             }
         } catch {
             state = .refused(deadline: deadline)
-            reply(id, error.connectError)
+            if form.framing.isUnidirectional { close(error.disconnect) } else { reply(id, error.connectError) }
             switch error.remedy {
             case .nothing: close(error.disconnect)
             case .newToken: break
@@ -423,6 +424,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         result.session = (emulationKey ?? edge.clientIDs.nextUUID())[...]
         result.version = edge.version[...]
         result.node = edge.nodeName[...]
+        result.expectsPong = !form.framing.isUnidirectional
         // The protocol has whole seconds. Clients wait for this interval plus ten seconds. Pings may come earlier,
         // because of the settings of a room's namespace, but never later.
         result.pingInterval = UInt32(clamping: max(1, (edge.configuration.pingInterval.milliseconds + 999) / 1000))
@@ -548,6 +550,11 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
 
     override func entered(_ membership: Membership, _ success: Hubs.SubscribeResult) {
         if membership.ackWindow != nil { consumers.beginRedelivery(membership, success) }
+        if membership.serverFilter != nil { _ = filters }
+    }
+
+    override func prefixBegan(_ number: UInt64, _ membership: Membership) {
+        PrefixCommands(session: self).confirm(UInt32(number), membership)
     }
 
     override func left(_ room: HubRoomID) { occasional?.consumers?.endRedelivery(in: room) }

@@ -15,6 +15,9 @@ final class MapSubscriptions: CommandHandler {
     unowned let session: CentrifugoSession
     /// SDKs send a subscription's `data` only in its first step, so the hook cannot decide on the others.
     private var grants: [RoomName: (grant: RoomGrant, kind: MapRequest.Kind, deadline: Instant)] = [:]
+    /// The keys that a client with a filter has read of each table, until it subscribes. A row that stops matching is
+    /// removed only for those who have it.
+    private var rowsRead: [RoomName: (keys: Set<[UInt8]>, deadline: Instant)] = [:]
 
     init(_ session: CentrifugoSession) { self.session = session }
 
@@ -78,16 +81,36 @@ final class MapSubscriptions: CommandHandler {
 
     private func readTable(_ id: UInt32, _ request: SubscribeRequest, _ grant: RoomGrant?) {
         let room = RoomName(request.channel)
+        let filter = try? request.filter?.get()
+        let isFiltered = filter != nil || session.gate.filter(in: room, grant: grant?.terms) != nil
         if !edge.policy.isKeyed(room) {
             reply(id, .notKeyed)
         } else if request.map.phase == .state {
-            session.queries.table(id, query(room, request.map), grant: grant)
-        } else if request.position.epoch == .none {
+            session.queries.table(id, query(room, request.map), grant: grant, filter: filter)
+        } else if request.position.epoch == .none || isFiltered && rowsRead[room] == nil {
+            // After a reconnect, the node does not know the client's rows. The SDK reads the table again.
             reply(id, .unrecoverablePosition)
         } else {
             forgetGrant(for: room)
             session.subscribes.subscribe(id, request, grant: grant)
         }
+    }
+
+    func noteRows(in page: TablePage, of query: TableQuery) {
+        if query.key.isEmpty {
+            rowsRead = rowsRead.filter { edge.now < $0.value.deadline && $0.key != query.room }
+            if edge.gate.allows(rooms: rowsRead.count + 1) { rowsRead[query.room] = ([], .zero) }
+        }
+        rowsRead[query.room]?.keys.formUnion(
+            page.publications.compactMap { MessageBody.key(of: $0.body).map(Array.init) }
+        )
+        rowsRead[query.room]?.deadline = edge.now + MapSubscriptions.grantLifetime
+    }
+
+    /// Call it once the filters of a keyed room's subscription are in place.
+    func passRows(of name: RoomName, to room: HubRoomID) {
+        guard let rows = rowsRead.removeValue(forKey: name) else { return }
+        edge.dispatcher.audiences[room]?.note(rows: rows.keys, of: session.id.slot)
     }
 
     // MARK: Members
@@ -96,7 +119,7 @@ final class MapSubscriptions: CommandHandler {
         let (channel, kind) = (RoomName(request.channel), request.map.kind)
         guard session.row(of: channel) == nil else { return reply(id, .alreadySubscribed) }
         let pass: RoomPass
-        do { pass = try session.gate.admit(.presence, in: room, grant: grant?.source, adding: .chosen) } catch {
+        do { pass = try session.gate.admit(.presence, in: room, grant: grant?.terms, adding: .chosen) } catch {
             return reply(id, error.error)
         }
         guard request.map.phase == .state else { return catchUp(id, request, grant) }

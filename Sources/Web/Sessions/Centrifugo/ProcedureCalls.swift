@@ -38,6 +38,8 @@ struct ProcedureCalls: CommandHandler {
                     reply: .tableCall(UnmetCondition(of: request, mode))
                 )
             case .history(let request): return session.queries.history(id, request)
+            case .unread(let request): return session.queries.unread(id, request)
+            case .markRead(let request): return MarkerCalls(session: session).mark(id, request)
             case .describeMember(let data): try describeMember(of: room, by: data)
             case .acknowledge(let position): try session.consumers.acknowledge(room, position)
             case .refuse(let position, let reason): try session.consumers.refuse(room, position, because: reason)

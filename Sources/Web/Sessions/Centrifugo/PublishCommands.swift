@@ -34,10 +34,14 @@ struct PublishCommands: CommandHandler {
 
     func publish(_ id: UInt32, _ request: PublishRequest, mode: TableCall.KeyMode = .any, reply form: Reply = .command)
     {
-        let token = RequestToken(session: session.id, command: UInt64(id) | form.tag)
+        let token = token(of: id, reply: form)
         // Only a request that may have to be changed is copied.
         guard request.mayHaveOptions || edge.correctsPayloads else { return admit(id, request, mode, token) }
         do { admit(id, try prepared(request), mode, token) } catch { reply(id, error) }
+    }
+
+    func token(of id: UInt32, reply form: Reply) -> RequestToken {
+        RequestToken(session: session.id, command: UInt64(id) | form.tag)
     }
 
     private func admit(_ id: UInt32, _ request: PublishRequest, _ mode: TableCall.KeyMode, _ token: RequestToken) {
@@ -82,6 +86,17 @@ struct PublishCommands: CommandHandler {
         guard request.unsupported.isEmpty else {
             throw PublishRequest.refusal(of: request.unsupported.map(\.description))
         }
+        let (extras, excluded) = (request.extras, ExclusionTag.client(in: request.tags))
+        guard extras.user.isEmpty, !extras.skipsHistory, extras.version == 0 else {
+            throw ClientError(code: 103, message: "permission denied: only backends set user, skip_history or version")
+        }
+        guard excluded == nil, extras.excludedClient.isEmpty || session.has(id: extras.excludedClient) else {
+            throw ClientError(
+                code: 103,
+                message: "permission denied: a client can only exclude itself, by exclude_client"
+            )
+        }
+        if let error = edge.policy.refusal(ofExtrasIn: request) { throw error }
         // Otherwise a user could undo what a moderator or the publish hook has tagged.
         guard request.target?.replacesTags != true || identity.isBackend else {
             throw ChangeRefusal.tagsFromClient.clientError()
@@ -98,6 +113,7 @@ struct PublishCommands: CommandHandler {
         if request.key != nil, let rules = tableRules(of: request) {
             return try change(row: request, rules, pass, mode, token)
         }
+        if request.hasExtras { return publishWithExtras(request, pass, token) }
         let attribution = session.gate.attribution
         edge.rooms.publish(
             token,
@@ -107,6 +123,15 @@ struct PublishCommands: CommandHandler {
             idempotencyKey: request.idempotencyKey,
             author: edge.policy.author(attribution.identity, of: request)
         )
+    }
+
+    @inline(never)
+    private func publishWithExtras(_ request: PublishRequest, _ pass: RoomPass, _ token: RequestToken) {
+        let command = request.command(
+            from: session.gate.sender(of: request),
+            by: edge.policy.author(identity, of: request)
+        )
+        edge.rooms.publish(token, pass, command, skipsHistory: request.extras.skipsHistory)
     }
 
     @inline(never)
@@ -176,6 +201,10 @@ struct PublishCommands: CommandHandler {
     }
 
     private func answer(_ id: UInt32, _ outcome: PublishOutcome, as form: Reply) {
+        if case .marked(let marker) = outcome {
+            let result = ServerResult.marked(epoch: marker.epoch, offset: marker.offset)
+            return send { ReplyEncoder.appendRPC(id: id, result, as: format, to: &$0) }
+        }
         guard let (position, isDuplicate) = outcome.accepted else { return reply(id, outcome.clientError) }
         let (epoch, offset) = (position?.epoch, position?.offset ?? 0)
         send { out in

@@ -5,7 +5,7 @@ import Hubs
 import Primitives
 import Rooms
 
-/// The commands `history`, `presence` and `presence_stats`, and reads of a table's pages.
+/// The commands `history`, `presence` and `presence_stats`, reads of a table's pages, and unread counts.
 ///
 /// One reply can fill half of the connection's queue, and a client may request dozens at once. A reply that does not
 /// fit is discarded, and its command runs again when the client has read the earlier ones. So a slow client gets all
@@ -16,11 +16,17 @@ final class RoomQueries: CommandHandler {
             case history(HistoryRequest)
             /// Without a page, only the counts.
             case presence(RoomName, PageRequest?)
-            case table(TableQuery, RoomGrant?)
+            /// With the client's own filter.
+            case table(TableQuery, RoomGrant?, TagFilter?)
+            case unread(UnreadRequest)
         }
 
         let id: UInt32
-        let subject: Subject
+        var subject: Subject
+        /// For a table: the client's filter and the server's together.
+        var filter: TagFilter?
+        /// The pages that have had nothing for the client: where the next one begins, and the position of the first.
+        var skipped: (key: [UInt8], position: Position)?
     }
 
     unowned let session: CentrifugoSession
@@ -44,8 +50,26 @@ final class RoomQueries: CommandHandler {
     }
 
     /// - Parameter grant: that of the subscription which the page belongs to.
-    func table(_ id: UInt32, _ query: TableQuery, grant: RoomGrant?) {
-        start(Query(id: id, subject: .table(query, grant)), .read, in: query.room, grant: grant)
+    func table(_ id: UInt32, _ query: TableQuery, grant: RoomGrant?, filter: TagFilter?) {
+        start(Query(id: id, subject: .table(query, grant, filter)), .read, in: query.room, grant: grant)
+    }
+
+    /// A session's calls take turns, because each may gather thousands of rooms from all partitions.
+    func unread(_ id: UInt32, _ request: UnreadRequest) {
+        let query = Query(id: id, subject: .unread(request))
+        session.asked()
+        guard !inFlight.values.contains(where: { if case .unread = $0.subject { true } else { false } }) else {
+            return postponed.append((query, replyBytes))
+        }
+        let token = RequestToken(session: session.id, command: edge.nextRequestNumber())
+        inFlight[token.command] = query
+        MarkerCalls(session: session).count(request, token) { [self, session] result in
+            guard !session.hasEnded else { return }
+            if let (_, counts) = finish(token.command, result) {
+                answer(query, bytes: replyBytes) { ReplyEncoder.appendRPC(id: id, counts, as: format, to: &$0) }
+            }
+            session.answered()
+        }
     }
 
     private func start(_ query: Query, _ operation: AccessRequest.Operation, in room: RoomName) {
@@ -59,17 +83,26 @@ final class RoomQueries: CommandHandler {
 
     private func start(_ query: Query, _ operation: AccessRequest.Operation, in room: RoomName, grant: RoomGrant?) {
         let pass: RoomPass
-        do { pass = try session.gate.admit(operation, in: room, grant: grant?.source) } catch {
+        do { pass = try session.gate.admit(operation, in: room, grant: grant?.terms) } catch {
             return reply(query.id, error.error)
         }
         let token = RequestToken(session: session.id, command: edge.nextRequestNumber())
+        var query = query
         switch query.subject {
-        case .history(let request):
+        case .history(var request):
+            if pass.filter != request.serverFilter {
+                request.serverFilter = pass.filter
+                query.subject = .history(request)
+            }
             if let error = edge.requestHistory(request, pass, token) { return reply(query.id, error) }
         case .presence(_, let page):
             let members = page.map { PresenceQuery(room, $0, bytes: replyBytes) }
             edge.rooms.presence(token, pass, query: members ?? PresenceQuery(room: room))
-        case .table(let rows, _): edge.rooms.table(token, pass, query: rows)
+        case .table(let rows, _, let filter):
+            query.filter = TagFilter.both(pass.filter, filter)
+            let further = query.skipped.map { TableQuery(room: room, after: $0.key, limit: .max) }
+            edge.rooms.table(token, pass, query: further ?? rows)
+        case .unread: preconditionFailure("it has many rooms")
         }
         inFlight[token.command] = query
         session.asked()
@@ -88,7 +121,8 @@ final class RoomQueries: CommandHandler {
             switch query.subject {
             case .history(let request): history(query.id, request)
             case .presence(let room, let page): presence(query.id, room, page)
-            case .table(let rows, let grant): table(query.id, rows, grant: grant)
+            case .table(let rows, let grant, let filter): table(query.id, rows, grant: grant, filter: filter)
+            case .unread(let request): unread(query.id, request)
             }
             session.answered()
         }
@@ -154,7 +188,18 @@ final class RoomQueries: CommandHandler {
         // the read would have failed earlier.
         let result = result.mapError { ($0 == .timeout ? RequestError.busy : $0).clientError }
         guard let (query, found) = finish(number, result) else { return }
-        guard case .table(let page) = found else { return reply(query.id, .internalError) }
+        guard case .table(var page) = found, case .table(let asked, let grant, _) = query.subject else {
+            return reply(query.id, .internalError)
+        }
+        if let filter = query.filter {
+            page.position = query.skipped?.position ?? page.position
+            guard page.select(for: asked, by: filter) else {
+                var query = query
+                query.skipped = page.next.map { ($0, page.position) }
+                return start(query, .read, in: asked.room, grant: grant)
+            }
+            session.maps.noteRows(in: page, of: asked)
+        }
         let rows = edge.pages.result(page, of: .keys, as: format)
         answer(query, bytes: rows.count) {
             ReplyEncoder.appendSubscribe(id: query.id, encoded: rows, as: format, to: &$0)

@@ -23,13 +23,14 @@ struct SubscribeCommands: CommandHandler {
         } catch {
             return reply(id, ClientError(code: error.error.code, message: "vencejo.ack: " + error.message))
         }
-        request.readFoldingFromData()
+        request.readOptionsFromData()
         screen(id, request)
     }
 
     /// Checks the request's options, and whether the client may read the room.
     private func screen(_ id: UInt32, _ request: SubscribeRequest) {
         let room = RoomName(request.channel)
+        if room.endsInStar || request.isPrefix == true, PrefixCommands(session: session).handles(id, request) { return }
         if let error = refusal(ofOptionsIn: request) { return reply(id, error) }
         guard edge.throttle.admitsSubscribe(to: room) else {
             return reply(id, edge.policy.shed(.read, room, of: identity))
@@ -82,14 +83,17 @@ struct SubscribeCommands: CommandHandler {
     private func filterRefusal(of request: SubscribeRequest) -> ClientError? {
         guard let filter = request.filter else { return nil }
         if case .failure(let error) = filter { return error }
-        if request.map.kind != .none { return .unfilterable("in a map subscription") }
-        if request.acknowledgement != nil { return .unfilterable("with acknowledgements, which cover every message") }
+        if request.acknowledgement != nil { return .filteredConsumer }
+        if request.map.kind != .none { return request.map.kind == .keys ? nil : .unfilterable("in a list of members") }
         return edge.namespaces[edge.namespaces.row(of: RoomName(request.channel))].filterRefusal
     }
 
     /// Subscribes a client that may read the room.
     func subscribe(_ id: UInt32, _ request: SubscribeRequest, grant: RoomGrant?) {
         let name = RoomName(request.channel)
+        guard request.acknowledgement == nil || session.gate.filter(in: name, grant: grant?.terms) == nil else {
+            return reply(id, .filteredConsumer)
+        }
         var options = options(for: request)
         var stay = ClientSession.Membership.Stay.none
         if let row = session.row(of: name) {
@@ -155,7 +159,9 @@ struct SubscribeCommands: CommandHandler {
         membership.wantsJoinLeave = request.wantsJoinLeave
         if options.isFolded { membership.isFolded = true }
         if let wanted = request.acknowledgement,
-            !isServerSide || session.consumers.refusal(of: wanted, in: membership.name) == nil
+            !isServerSide
+                || session.consumers.refusal(of: wanted, in: membership.name) == nil
+                    && identity.filter(in: membership.name) == nil
         {
             let most = edge.configuration.ackWindow
             let window = wanted.window == 0 ? most : min(wanted.window, most)
@@ -191,6 +197,7 @@ struct SubscribeCommands: CommandHandler {
                 session.leave(name)
                 return reply(id, .tooManyFilters)
             }
+            if membership.map == .keys { session.maps.passRows(of: name, to: success.room) }
             if membership.wantsDeltas, let row = session.row(of: name) {
                 // Missed publications follow the reply, so that they are deltas too.
                 session.memberships[row].wantsDeltas = false
@@ -198,6 +205,10 @@ struct SubscribeCommands: CommandHandler {
                 DeltaStamp.begin(in: success.room, for: session)
             } else {
                 fill(&answer, from: &rest, room: success.room)
+                // The server's filter has hidden the latest message.
+                if rest.isEmpty, answer.publications.isEmpty, !success.publications.isEmpty, usesCache(membership) {
+                    answer.recovered = false
+                }
             }
             if membership.map == .keys {
                 // The SDK only passes the table that it has read to the application if `recovered` is false.

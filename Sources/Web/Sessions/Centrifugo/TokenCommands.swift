@@ -64,7 +64,8 @@ struct TokenCommands: CommandHandler {
             return reply(id, RequestError.notSubscribed.clientError)
         }
         do throws(TokenRefusal) {
-            let wasHidden = session.memberships[row].details.isHidden
+            guard !session.memberships[row].isPrefix else { return reply(id, .tokenForPrefix) }
+            let (wasHidden, formerFilter) = (session.memberships[row].details.isHidden, session[room]?.grant?.filter)
             session.admit(&session.memberships[row], by: try grant(of: token, for: room))
             let timeToLive = session.expiry.timeToLive(of: session.memberships[row])
             send { ReplyEncoder.appendSubRefresh(id: id, timeToLive: timeToLive, as: format, to: &$0) }
@@ -72,6 +73,7 @@ struct TokenCommands: CommandHandler {
             if !wasHidden, session.row(of: room).map({ session.memberships[$0].details.isHidden }) == true {
                 session.expel(from: room, .insufficientState)
             }
+            if session[room].map({ $0.grant?.filter != formerFilter }) == true { session.gate.filtersChanged() }
         } catch {
             reply(id, error.subscriptionError)
         }

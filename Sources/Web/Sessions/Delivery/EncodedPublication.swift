@@ -51,10 +51,11 @@ struct EncodedPublication: ~Copyable {
     }
 
     /// Returns true if this is the same message. Only stored messages can be compared, by their positions. A folded
-    /// message has the position of its latest change.
+    /// message has the position of its latest change, and a retraction that of what it hides.
     func isSame(_ other: Publication, room: HubRoomID, epoch: UInt64) -> Bool {
         message.isStored && offset == other.offset && self.room == room && message.epoch == epoch
-            && (!MessageBody.isChange(other.body) || message.publication.body == other.body)
+            && (!other.mayDifferByReader && !message.publication.mayDifferByReader
+                || message.publication.body == other.body)
     }
 
     private var offset: UInt64 { message.publication.offset }
@@ -100,4 +101,11 @@ struct EncodedPublication: ~Copyable {
         }
         return deflater.deflate(frame) ?? frame
     }
+}
+
+extension Publication {
+    fileprivate var mayDifferByReader: Bool { MessageBody.isChange(body) || MessageBody.isRemoval(body) }
+
+    /// The id of the connection that must not get it.
+    var excludedClient: ArraySlice<UInt8>? { ExclusionTag.client(in: body[MessageLayout(of: body).tags]) }
 }

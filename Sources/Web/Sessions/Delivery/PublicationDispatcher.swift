@@ -164,16 +164,19 @@ final class PublicationDispatcher {
         if let audience = audiences[room] {
             let all = subscribers
             subscribers = audience.recipients(of: publication, among: all, at: context.wall)
-            let refolding = audience.takeRefolding()
+            let (refolding, retracting) = (audience.takeRefolding(), audience.takeRetracting())
             tracer?.withheld(
                 publication,
                 in: record,
-                from: Set(all).subtracting(subscribers + refolding).sorted().compactMap(sessions.occupant)
+                from: Set(all).subtracting(subscribers + refolding + retracting).sorted().compactMap(sessions.occupant)
             ) { audience.rejection(for: $0.id.slot) }
             for slot in refolding { sessions[slot: slot]?.reread(room, from: publication.offset) }
+            if !retracting.isEmpty { retract(publication, in: room, record, from: retracting) }
         }
         if publication.isBookkeeping { return }
-        if let sender = pusherSockets.slot(excludedFrom: publication), let place = subscribers.firstIndex(of: sender) {
+        if let sender = slot(excludedFrom: publication, among: subscribers),
+            let place = subscribers.firstIndex(of: sender)
+        {
             subscribers.remove(at: place)
             traceExclusion(of: sender, from: publication, in: room)
         }
@@ -209,6 +212,19 @@ final class PublicationDispatcher {
         let latency = context.wall > publication.timestamp ? context.wall - publication.timestamp : 0
         context.metrics.latencies.add(.milliseconds(latency), count: served, slot: record.latencySlot)
         context.metrics.messageSizes.add(bytes: publication.body.count)
+    }
+
+    private func retract(_ publication: Publication, in room: HubRoomID, _ record: RoomRecord, from slots: [UInt32]) {
+        var encoded = encode(publication.retraction, room, record)
+        for slot in slots { if let session = sessions[slot: slot] { session.enqueue(encoded.frame(as: session.form)) } }
+    }
+
+    /// The subscriber whose connection the publisher has left out.
+    @inline(__always)
+    private func slot(excludedFrom publication: Publication, among slots: @autoclosure () -> [UInt32]) -> UInt32? {
+        guard MessageBody.hasTags(publication.body) else { return nil }
+        guard let client = publication.excludedClient else { return pusherSockets.slot(excludedFrom: publication) }
+        return slots().first { sessions.occupant(of: $0)?.has(id: client) == true }
     }
 
     /// Tells subscribers how many messages they have lost to overload. Call it on every tick.
@@ -248,7 +264,10 @@ final class PublicationDispatcher {
     /// Delivers messages to a session that is catching up, or that acknowledges them.
     func deliver(batch publications: [Publication], room: HubRoomID, to session: ClientSession) {
         for publication in coalesces(room, for: session) ? publications.coalesced : publications {
-            if pusherSockets.slot(excludedFrom: publication) == session.id.slot {
+            // A consumer has to acknowledge every message, and a folded read may be the first of this connection.
+            if slot(excludedFrom: publication, among: [session.id.slot]) == session.id.slot,
+                session.memberships.contains(where: { $0.room == room && $0.ackWindow == nil && !$0.isFolded })
+            {
                 traceExclusion(of: session.id.slot, from: publication, in: room)
             } else {
                 deliver(publication, room: room, to: session)
@@ -258,7 +277,7 @@ final class PublicationDispatcher {
 
     private func traceExclusion(of slot: UInt32, from publication: Publication, in room: HubRoomID) {
         tracer?.withheld(publication, in: record(of: room), from: [slot].compactMap(sessions.occupant)) { _ in
-            "the event excludes this Pusher socket"
+            "the publisher has excluded this connection"
         }
     }
 

@@ -15,10 +15,14 @@ protocol PushEncoding: Hashable {
 
     func append(_ publication: borrowing RoomPublication, to out: inout ByteWriter)
     func append(_ loss: MessageLoss, to out: inout ByteWriter)
+    /// - Parameter channel: the subscription's name, which ends in `*`.
+    func append(_ push: PrefixPush, under channel: RoomName, to out: inout ByteWriter)
 }
 
 extension PushEncoding {
     var batchesMessages: Bool { false }
+
+    func append(_ push: PrefixPush, under channel: RoomName, to out: inout ByteWriter) {}
 }
 
 /// A publication as a `PushEncoding` sees it.

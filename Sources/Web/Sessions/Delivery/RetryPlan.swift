@@ -5,6 +5,8 @@ package struct ForwardFailure: Equatable, Sendable {
     package enum Kind: Sendable {
         /// The receiver is overloaded or down for maintenance, which says nothing about the events.
         case busy
+        /// The receiver has taken what it had space for. That is no failure, and the batch is offered again.
+        case full
         /// The receiver may have processed the batch, or the batch may be too large to process in time.
         case timeout
         /// The receiver objects to the content of the batch.

@@ -19,6 +19,9 @@ package struct ForwardedEvent: Sendable {
     /// What `json` was made from. Nil for the retry of a dead letter.
     var content: (message: OutgoingPublication, missed: UInt64)?
 
+    /// The epoch in which the message was published, which no other room has. 0 for the retry of a dead letter.
+    package var epoch: UInt64 { if case .stored(let epoch, _)? = content?.message.id { epoch } else { 0 } }
+
     package func isInSameRoom(as other: ForwardedEvent) -> Bool { room == other.room }
 }
 
@@ -485,6 +488,7 @@ package final class RoomForwarder {
         }
         send(events, in: session) { [self] failure in
             guard let failure else { return settle(events: events.count) }
+            guard failure.kind != .full else { return }
             let givesUp = plan.fail(failure.kind, count: events.count, at: edge.now)
             storeCursor(of: open[0].source, FailedAttempts(plan.failures, at: events[0].offset))
             if givesUp { writeDeadLetter(.plain, because: failure.reason, in: session) }
@@ -498,9 +502,11 @@ package final class RoomForwarder {
             edge.readClocks()
             isBusy = false
             if let failure {
-                metrics.failures += 1
                 pausedUntil = edge.now + failure.retryAfter
-                warn(failure.reason)
+                if failure.kind != .full {
+                    metrics.failures += 1
+                    warn(failure.reason)
+                }
             } else {
                 metrics.delivered += UInt64(events.count)
             }

@@ -95,7 +95,7 @@ struct StreamEndpoint {
             do throws(RoomRefusal) {
                 let grant = try result.get()
                 var granted = wanted
-                granted.grant = grant?.source
+                granted.grant = grant?.terms
                 let (pass, isPublic) = (try edge.gate.admit(granted), grant == nil && isAnyone(client))
                 StreamReader(request, query, pass, by: caller, grant: grant, isPublic: isPublic).start()
             } catch {

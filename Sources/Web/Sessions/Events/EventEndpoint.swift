@@ -14,13 +14,17 @@ struct EventEndpoint {
         // After a redirect to another host, a browser hides the page's origin, and `auth.origins` would refuse it.
         let kind = HTTPRoute.Kind.sessionWithoutRedirects { $0.refuseAdmission() }
         let route = HTTPRoute("/sse", methods: "GET", kind) { EventEndpoint($0, cache)?.open() }
-        route.answerRefusal = answerRefusal
+        route.answerRefusal = { request, status, reason in
+            answerRefusal(request, status) {
+                EventEncoder.appendDisconnect(Disconnect(code: UInt16(status.rawValue), reason: reason), to: &$0)
+            }
+        }
         return route
     }
 
     /// `EventSource` gives up for good after any status but 200. So a temporary refusal is a stream that ends
     /// immediately, and says when to try again.
-    private static func answerRefusal(_ request: HTTPRequest, _ status: HTTPStatus, _ reason: String)
+    static func answerRefusal(_ request: HTTPRequest, _ status: HTTPStatus, lastEvent: (inout [UInt8]) -> Void)
         -> (type: String, body: [UInt8])?
     {
         guard status == .serviceUnavailable || status == .tooManyRequests,
@@ -30,7 +34,7 @@ struct EventEndpoint {
         var body: [UInt8] = []
         let delay = edge.isDraining ? EventSession.reconnectDelay(edge) : 1000 * edge.admission.retryAfter()
         EventEncoder.appendRetry(milliseconds: delay, to: &body)
-        EventEncoder.appendDisconnect(Disconnect(code: UInt16(status.rawValue), reason: reason), to: &body)
+        lastEvent(&body)
         return (HTTPStreamTransport.eventStreamType, body)
     }
 
@@ -38,6 +42,8 @@ struct EventEndpoint {
     private let cache: EventStamp.Cache
     /// The rooms in the URL.
     private let named: [RoomName]
+    /// Its prefixes, each with a final `*`.
+    private let prefixes: [RoomName]
     private let lastEventID: ArraySlice<UInt8>
     private let filter: TagFilter.Requested?
     private let isFolded: Bool
@@ -51,6 +57,7 @@ struct EventEndpoint {
         do throws(HTTPError) {
             var seen: Set<RoomName> = []
             named = try head.queryValues("room").map { RoomName($0) }.filter { seen.insert($0).inserted }
+            prefixes = try head.queryValues("prefix").map { RoomName(prefix: $0) }.filter { seen.insert($0).inserted }
             let original = ArraySlice(try head.queryValue("last_event_id") ?? [])
             lastEventID = try request.lastEventID() ?? original
             let text = try head.queryValue("tf") ?? []
@@ -78,12 +85,15 @@ struct EventEndpoint {
         guard named.allSatisfy({ $0.count > 0 && ClientAdmission.isName($0.bytes, limit: bytes) }) else {
             return request.refuse(.badRequest, "room must be a name of 1 to \(bytes) bytes without control characters")
         }
-        guard edge.gate.allows(rooms: named.count) else {
+        if let problem = prefixProblem { return request.refuse(.badRequest, problem) }
+        guard edge.gate.allows(rooms: named.count + prefixes.count) else {
             return request.refuse(.badRequest, "a stream has at most \(count) rooms (limits.rooms_per_connection)")
         }
         ClientAdmission(request, transport: EventEndpoint.transport).admit { client in
-            let rooms = named.isEmpty ? edge.policy.serverRooms(of: client.identity) : named
-            guard !rooms.isEmpty else { return request.refuse(.badRequest, "room is missing, as in /sse?room=news") }
+            let rooms = named.isEmpty && prefixes.isEmpty ? edge.policy.serverRooms(of: client.identity) : named
+            guard !rooms.isEmpty || !prefixes.isEmpty else {
+                return request.refuse(.badRequest, "room is missing, as in /sse?room=news")
+            }
             if let error = filterRefusal(in: rooms) { return request.refuse(.badRequest, error.message) }
             if isFolded, !edge.broker.acceptsEdits {
                 return request.refuse(.badRequest, RequestError.editsUnsupported.clientError.message)
@@ -95,15 +105,18 @@ struct EventEndpoint {
                 return request.refuse(.badRequest, "Last-Event-ID must be the id of an event of these rooms, or 0")
             }
             let caller = edge.gate.caller(client, request, transport: EventEndpoint.transport)
-            request.wantedRooms = named
+            request.wantedRooms = named + prefixes
             authorize(caller) { grants in
                 guard !edge.isDraining else { return request.refuseAdmission() }
                 let type = HTTPStreamTransport.eventStreamType
                 guard let link = HTTPStreamTransport.accept(request, as: .verbatim, type: type) else { return }
+                let wanted = try? filter?.get()
                 let session: EventSession
-                if case .success(let wanted)? = filter {
+                if wanted != nil || client.identity.hasFilters
+                    || grants.values.contains(where: { $0.details.filter != nil })
+                {
                     let filtered = FilteredEventSession(link, client, id: caller.client, positions, cache)
-                    filtered.filter = SubscriptionFilter(tags: wanted, coversChanges: filtersChanges)
+                    filtered.filter = wanted.map { SubscriptionFilter(tags: $0, coversChanges: filtersChanges) }
                     session = filtered
                 } else {
                     session = EventSession(link, client, id: caller.client, positions, cache)
@@ -111,12 +124,28 @@ struct EventEndpoint {
                 session.isFolded = isFolded
                 link.start(session)
                 session.begin(rooms, grants: grants, areServerSide: named.isEmpty)
-                if request.wantedRooms.count < named.count {
-                    for room in named where !request.wantedRooms.contains(room) { _ = session.dismiss(from: room) }
+                session.follow(prefixes, grants: grants, filter: wanted)
+                if request.wantedRooms.count < named.count + prefixes.count {
+                    for room in named + prefixes where !request.wantedRooms.contains(room) {
+                        _ = session.dismiss(from: room)
+                    }
                 }
                 link.connection.updateReading()
             }
         }
+    }
+
+    private var prefixProblem: String? {
+        if let room = named.first(where: edge.namespaces.looksLikePrefix) {
+            return "room=\(room) would be the one room of that name. "
+                + "For all rooms that begin like it, use prefix=\(room.withoutStar)"
+        }
+        let bytes = edge.configuration.roomNameBytes
+        for prefix in prefixes
+        where prefix.count < 2 || prefix.withoutStar.endsInStar || !ClientAdmission.isName(prefix.bytes, limit: bytes) {
+            return "prefix must be the beginning of rooms' names, without a *, as in /sse?prefix=chat:"
+        }
+        return isFolded && named.isEmpty && !prefixes.isEmpty ? "a prefix has no position, so it cannot be folded" : nil
     }
 
     private func filterRefusal(in rooms: [RoomName]) -> ClientError? {
@@ -127,30 +156,18 @@ struct EventEndpoint {
 
     /// Calls `done` if the client may read all rooms that it has named, and otherwise refuses the request.
     private func authorize(_ caller: HookCaller, _ done: @escaping ([RoomName: RoomGrant]) -> Void) {
-        guard !named.isEmpty else { return done([:]) }
         var grants: [RoomName: RoomGrant] = [:]
-        var (unasked, pending, isAsking) = (named[...], 0, false)
-        // A call's timeout includes its wait for a connection to the backend, so only `max_queue` rooms wait at a time.
-        func askMore() {
-            guard !isAsking else { return }
-            isAsking = true
-            while request.isOpen, pending < edge.configuration.maxQueue, let room = unasked.popFirst() {
-                pending += 1
-                let subscription = AccessRequest(caller.identity, .subscribe(request.connection), in: room)
-                edge.gate.consult(about: subscription, for: caller) { result in
-                    switch result {
-                    case .failure(let refusal):
-                        request.refuse(refusal.status, "\(room): \(refusal.error.message)", headers: refusal.headers)
-                    case .success(let grant):
-                        grants[room] = grant
-                        pending -= 1
-                        askMore()
-                    }
-                }
+        let requests =
+            named.map { AccessRequest(caller.identity, .subscribe(request.connection), in: $0) }
+            + prefixes.map { AccessRequest(caller.identity, .prefix(request.connection), in: $0) }
+        edge.gate.consult(aboutEach: requests, for: caller, while: { request.isOpen }) { room, result in
+            switch result {
+            case .success(let grant): grants[room] = grant
+            case .failure(let refusal):
+                request.refuse(refusal.status, "\(room): \(refusal.error.message)", headers: refusal.headers)
             }
-            isAsking = false
-            if pending == 0, request.isOpen { done(grants) }
+        } then: {
+            done(grants)
         }
-        askMore()
     }
 }

@@ -1,6 +1,7 @@
 import Access
 import ClientProtocol
 import FanOut
+import HTTP
 import Hubs
 import Primitives
 import Rooms
@@ -56,6 +57,27 @@ class EventSession: ClientSession, SessionProtocol {
         }
     }
 
+    /// Subscribes to prefixes, right after `begin`.
+    func follow(_ prefixes: [RoomName], grants: [RoomName: RoomGrant], filter: TagFilter?) {
+        for name in prefixes where !hasEnded {
+            var membership = membership(name, for: 0, isServerSide: false)
+            admit(&membership, by: grants[name])
+            do { try edge.prefixes.add(self, membership, filter: filter) } catch {
+                let code = (error.status == .tooManyRequests ? Disconnect.tooManyRequests : .serverError).code
+                close(Disconnect(code: code, reason: "\(name): \(error.error.message)"))
+            }
+        }
+    }
+
+    override func prefixBegan(_ number: UInt64, _ membership: Membership) {
+        sendRequested {
+            EventEncoder.appendJoined(room: membership.name.bytes, client: connectionID, epoch: nil, offset: 0, to: &$0)
+        }
+        openIfJoined()
+    }
+
+    private func openIfJoined() { if phase.isHeld, memberships.allSatisfy({ $0.pending == nil }) { open() } }
+
     private func options(at index: Int) -> SubscribeOptions {
         var options = SubscribeOptions(recover: stamp.positions[index], timeout: .endless)
         if isFolded { options.fold() }
@@ -100,7 +122,7 @@ class EventSession: ClientSession, SessionProtocol {
             }
             deliver(success.publications[...], room: success.room)
             edge.presence.enter(self, membership)
-            if phase.isHeld, memberships.allSatisfy({ $0.pending == nil }) { open() }
+            openIfJoined()
         case .failure(let error):
             failed(toJoin: name)
             guard number != EventSession.givenNumber else { return }

@@ -3,8 +3,9 @@ import Hubs
 import Primitives
 import Rooms
 
-/// A session of `/sse` whose URL has a filter. With each ping and at the end, its event id moves past the messages that
-/// were filtered out, so that a reconnect neither reads them again nor depends on their retention.
+/// A session of `/sse` with a filter, in its URL or from the server. With each ping and at the end, its event id moves
+/// past the messages that were filtered out, so that a reconnect neither reads them again nor depends on their
+/// retention.
 final class FilteredEventSession: EventSession {
     /// Set before the session begins.
     var filter: SubscriptionFilter?

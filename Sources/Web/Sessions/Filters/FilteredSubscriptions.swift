@@ -18,7 +18,7 @@ final class FilteredSubscriptions: CommandHandler {
     /// For each subscription that is skipping messages, where and when that began.
     private var skipping: [RoomName: (after: UInt64, since: Timestamp)] = [:]
     /// The subscriptions that were ended at the last ping.
-    private var renewals: [RoomName: (filter: SubscriptionFilter, epoch: UInt64, run: SkippedRun)] = [:]
+    private var renewals: [RoomName: (filter: SubscriptionFilter?, epoch: UInt64, run: SkippedRun)] = [:]
 
     init(_ session: CentrifugoSession) { self.session = session }
 
@@ -44,7 +44,8 @@ final class FilteredSubscriptions: CommandHandler {
         skipping = [:]
         renewals = [:]
         var aging: [RoomName] = []
-        for membership in session.memberships {
+        // A client cannot renew a server-side subscription, and would have to read a table again.
+        for membership in session.memberships where !membership.isServerSide && membership.map == .none {
             let (room, name) = (membership.room, membership.name)
             guard let skipped = edge.dispatcher.audiences[room]?.skipped(by: session.id.slot), skipped.run.count > 0,
                 let record = edge.dispatcher.rooms[room], record.isStored

@@ -48,7 +48,11 @@ struct ReceivedMessages {
         return !isWhole ? .pass : change.replacesTags ? .passAsEdit : .skip
     }
 
-    private mutating func add(_ offset: UInt64) {
+    func mayHave(_ message: UInt64) -> Bool { message <= untrackedThrough || offsets.contains(message) }
+
+    mutating func stopTracking(through offset: UInt64) { untrackedThrough = max(untrackedThrough, offset) }
+
+    mutating func add(_ offset: UInt64) {
         offsets.insert(offset)
         guard offsets.count > ReceivedMessages.offsetsMax else { return }
         let middle = offsets.sorted()[offsets.count / 2]

@@ -41,18 +41,34 @@ struct SubscriptionFilter: Hashable {
 /// group, and nothing for the subscribers that do not get it. A change costs a lookup for each subscriber whose filter
 /// covers changes.
 final class RoomAudience {
-    /// The limit for the sum of the costs of a room's different filters.
+    /// The limit for the sum of the costs of the different filters that clients have chosen.
     static let maxCost = 8192
 
+    /// What a subscriber gets of a publication.
+    private enum Verdict {
+        case pass, skip
+        /// It gets `Publication.retraction` instead.
+        case retract
+        /// See `ReceivedMessages.Verdict` for these two.
+        case passAsEdit, refold
+    }
+
+    private struct Filters: Hashable {
+        var server: TagFilter?
+        var own: SubscriptionFilter?
+    }
+
     private final class Group {
-        /// Nil for the subscribers without a filter.
-        let filter: SubscriptionFilter?
+        /// Both are nil for the subscribers without a filter.
+        let filters: Filters
         var members = 0
         /// The slots of the members that get broadcasts.
         var live: [UInt32] = []
         var skipped = SkippedRun(at: 0)
 
-        init(_ filter: SubscriptionFilter?) { self.filter = filter }
+        init(_ filters: Filters) { self.filters = filters }
+
+        var cost: Int { filters.own?.tags.cost ?? 0 }
     }
 
     private struct Member {
@@ -63,12 +79,17 @@ final class RoomAudience {
         var broadcasts: UInt64
         /// Nil unless its filter covers changes.
         var received: ReceivedMessages?
+        /// Nil unless it is folded and the server has set a filter. Only messages that were read for it are listed.
+        var shown: ReceivedMessages?
+        var wasLive = false
+        /// In a keyed room: the keys of the rows that it has.
+        var rows: Set<[UInt8]> = []
     }
 
-    private let unfiltered = Group(nil)
+    private let unfiltered = Group(Filters())
     /// In the order of their creation, so that the order of delivery does not depend on hashes.
     private var groups: [Group] = []
-    private var groupsByFilter: [SubscriptionFilter: Group] = [:]
+    private var groupsByFilter: [Filters: Group] = [:]
     private var cost = 0
     private var members: [UInt32: Member] = [:]
     /// The hub's list of live subscribers at the last broadcast, and the place of each in its group's list.
@@ -77,40 +98,62 @@ final class RoomAudience {
     private var broadcasts: UInt64 = 0
     /// The subscribers that have to read folded messages again, from the last publication on.
     private var refolding: [UInt32] = []
+    /// The subscribers that get the retraction of the last broadcast.
+    private var retracting: [UInt32] = []
 
     var isEmpty: Bool { members.isEmpty }
 
     // MARK: Members
 
-    /// Returns false if the room cannot afford another filter.
+    /// Applies the server's filter to a new subscription. The server's filters have no limit: one for each user is no
+    /// more work than the fan-out itself.
     ///
     /// - Parameters:
     ///   - offset: the subscription starts after it.
     ///   - isResumed: the subscriber keeps the messages that it has.
-    func add(_ slot: UInt32, _ filter: SubscriptionFilter, after offset: UInt64, isResumed: Bool = false) -> Bool {
+    func restrict(_ slot: UInt32, by filter: TagFilter, after offset: UInt64, isResumed: Bool, isFolded: Bool) {
         remove(slot)
-        let group = groupsByFilter[filter] ?? Group(filter)
-        if group.members == 0 {
-            guard cost + filter.tags.cost <= RoomAudience.maxCost else { return false }
-            cost += filter.tags.cost
-            groups.append(group)
-            groupsByFilter[filter] = group
-        }
-        group.members += 1
-        var member = Member(group: group, skipped: SkippedRun(at: offset), broadcasts: broadcasts)
+        var member = join(Filters(server: filter), after: offset)
+        // One that starts at the room's end may have read earlier messages from the history.
+        if isFolded { member.shown = ReceivedMessages(untrackedThrough: isResumed ? offset : 0) }
+        assign(slot, member)
+    }
+
+    /// Applies the client's own filter, which can only narrow the server's. Returns false if the room cannot afford it.
+    func add(_ slot: UInt32, _ filter: SubscriptionFilter, after offset: UInt64, isResumed: Bool = false) -> Bool {
+        let former = members[slot]
+        let filters = Filters(server: former?.group.filters.server, own: filter)
+        guard groupsByFilter[filters] != nil || cost + filter.tags.cost <= RoomAudience.maxCost else { return false }
+        remove(slot)
+        var member = join(filters, after: offset)
+        member.shown = former?.shown
         if filter.coversChanges { member.received = ReceivedMessages(untrackedThrough: isResumed ? offset : 0) }
         assign(slot, member)
         return true
     }
 
+    private func join(_ filters: Filters, after offset: UInt64) -> Member {
+        let group = groupsByFilter[filters] ?? Group(filters)
+        if group.members == 0 {
+            cost += group.cost
+            groups.append(group)
+            groupsByFilter[filters] = group
+        }
+        group.members += 1
+        return Member(group: group, skipped: SkippedRun(at: offset), broadcasts: broadcasts)
+    }
+
+    /// The subscriber has read these rows of the room's table.
+    func note(rows: Set<[UInt8]>, of slot: UInt32) { members[slot]?.rows = rows }
+
     func remove(_ slot: UInt32) {
         guard let group = members[slot]?.group else { return }
         assign(slot, nil)
         group.members -= 1
-        guard group.members == 0, let filter = group.filter else { return }
-        cost -= filter.tags.cost
+        guard group.members == 0 else { return }
+        cost -= group.cost
         groups.removeAll { $0 === group }
-        groupsByFilter[filter] = nil
+        groupsByFilter[group.filters] = nil
     }
 
     private func assign(_ slot: UInt32, _ member: Member?) {
@@ -123,6 +166,7 @@ final class RoomAudience {
     private func list(_ slot: UInt32) {
         let group = members[slot]?.group ?? unfiltered
         places[slot] = group.live.count
+        members[slot]?.wasLive = true
         group.live.append(slot)
     }
 
@@ -155,51 +199,108 @@ final class RoomAudience {
     func recipients(of publication: Publication, among subscribers: [UInt32], at time: Timestamp) -> [UInt32] {
         follow(subscribers)
         broadcasts += 1
-        let (tags, isStale) = (publication.filterTags, publication.isWithheld(at: time))
-        let change = publication.change
-        let passesAll = change != nil && change?.kind != .folded
+        let (message, isStale) = (Message(publication), publication.isWithheld(at: time))
         var recipients = unfiltered.live
         for group in groups {
-            guard let filter = group.filter else { continue }
-            var passes = passesAll && !filter.coversChanges || filter.tags.matches(tags)
-            if filter.coversChanges, passes || change != nil {
-                let before = recipients.count + refolding.count
-                recipients += group.live.filter {
-                    judge(change, at: publication.offset, matches: passes, for: $0) == .pass
-                }
-                passes = recipients.count + refolding.count > before
-            } else if passes {
-                recipients += group.live
+            let judgement = Judgement(of: message, by: group.filters)
+            var isNeeded = judgement.forAll == .pass
+            if isNeeded { recipients += group.live }
+            for slot in group.live where judgement.forAll == nil {
+                let verdict = verdict(on: message, judgement, for: slot, isLive: true)
+                if verdict == .pass { recipients.append(slot) }
+                if verdict == .retract { retracting.append(slot) }
+                isNeeded = isNeeded || verdict != .skip && verdict != .passAsEdit
             }
-            group.skipped.note(publication.offset, passes: passes && !isStale)
+            group.skipped.note(publication.offset, passes: isNeeded && !isStale)
         }
         return recipients
     }
 
     /// Returns what a subscriber gets of a message that was read for it alone.
     func offer(_ publication: Publication, to slot: UInt32, at time: Timestamp) -> Publication? {
-        guard let filter = members[slot]?.group.filter else { return publication }
-        let verdict: ReceivedMessages.Verdict
-        if filter.coversChanges {
-            let matches = filter.tags.matches(publication.filterTags)
-            verdict = judge(publication.change, at: publication.offset, matches: matches, for: slot)
-        } else {
-            verdict = filter.tags.passes(publication) ? .pass : .skip
+        guard let filters = members[slot]?.group.filters else { return publication }
+        let message = Message(publication)
+        // It may have any earlier message that was broadcast.
+        if members[slot]?.wasLive == true {
+            members[slot]?.shown?.stopTracking(through: publication.offset - min(1, publication.offset))
         }
+        let verdict = verdict(on: message, Judgement(of: message, by: filters), for: slot, isLive: false)
         let isNeeded = verdict == .refold || verdict != .skip && !publication.isWithheld(at: time)
         members[slot]?.skipped.note(publication.offset, passes: isNeeded)
         members[slot]?.broadcasts = broadcasts
-        guard verdict == .passAsEdit else { return verdict == .pass ? publication : nil }
-        var (edit, message) = (publication, EncodedPublication.decode(publication))
-        message.change?.kind = .edit
-        edit.body = message.encoded()[...]
-        return edit
+        switch verdict {
+        case .pass: return publication
+        case .skip, .refold: return nil
+        case .retract: return publication.retraction
+        case .passAsEdit:
+            var (edit, body) = (publication, EncodedPublication.decode(publication))
+            body.change?.kind = .edit
+            edit.body = body.encoded()[...]
+            return edit
+        }
     }
 
-    private func judge(_ change: MessageChange?, at offset: UInt64, matches: Bool, for slot: UInt32)
-        -> ReceivedMessages.Verdict
-    {
-        let verdict = members[slot]?.received?.judge(change, at: offset, matches: matches) ?? .skip
+    /// The parts of a publication that filters look at.
+    private struct Message {
+        let publication: Publication
+        let tags: MessageTags
+        let change: MessageChange?
+        let key: [UInt8]?
+        let isRemoval: Bool
+
+        init(_ publication: Publication) {
+            let body = EncodedPublication.decode(publication)
+            self.publication = publication
+            (tags, change, key, isRemoval) = (MessageTags(body.tags), body.change, body.key, body.isRemoval)
+        }
+    }
+
+    /// What a group's filters say about a publication.
+    private struct Judgement {
+        let visibility: Visibility
+        /// Its own tags pass the client's filter.
+        let matches: Bool
+        /// Nil if the verdict depends on what each member has.
+        private(set) var forAll: Verdict?
+
+        init(of message: Message, by filters: Filters) {
+            visibility =
+                filters.server.map { Visibility(of: message.publication, tags: message.tags, through: $0) } ?? .shown
+            matches = filters.own?.tags.matches(message.tags) ?? true
+            guard message.key == nil else { return }
+            switch visibility {
+            case .hidden: forAll = .skip
+            case .gone, .needsWholeMessage: break
+            case .shown where filters.own?.coversChanges == true: if !matches, message.change == nil { forAll = .skip }
+            case .shown: forAll = matches || message.change.map { $0.kind != .folded } == true ? .pass : .skip
+            }
+        }
+    }
+
+    private func verdict(on message: Message, _ judgement: Judgement, for slot: UInt32, isLive: Bool) -> Verdict {
+        let offset = message.publication.offset
+        if let key = message.key {
+            guard judgement.visibility.isShown, judgement.matches, !message.isRemoval else {
+                return members[slot]?.rows.remove(key) == nil ? .skip : message.isRemoval ? .pass : .retract
+            }
+            members[slot]?.rows.insert(key)
+            return .pass
+        }
+        var verdict = judgement.forAll ?? .skip
+        switch judgement.visibility {
+        case .hidden: break
+        case .gone(let id): if isLive || members[slot]?.shown?.mayHave(id) == true { verdict = .retract }
+        case .needsWholeMessage: if members[slot]?.shown != nil { verdict = .refold }
+        case .shown:
+            if !isLive { members[slot]?.shown?.add(message.change?.message ?? offset) }
+            guard judgement.forAll == nil else { break }
+            switch members[slot]?.received?.judge(message.change, at: offset, matches: judgement.matches) {
+            case .pass: verdict = .pass
+            case .passAsEdit: verdict = .passAsEdit
+            case .refold: verdict = .refold
+            case .skip, nil: break
+            }
+        }
         if verdict == .refold { refolding.append(slot) }
         return verdict
     }
@@ -207,16 +308,22 @@ final class RoomAudience {
     /// Call it after `recipients` and `offer`. These subscribers have to read folded messages from that publication on.
     func takeRefolding() -> [UInt32] { exchange(&refolding, with: []) }
 
+    /// Call it after `recipients`. These subscribers get the publication's `retraction`.
+    func takeRetracting() -> [UInt32] { exchange(&retracting, with: []) }
+
     /// Tells a trace why a subscriber does not get a message.
     func rejection(for slot: UInt32) -> String {
-        "the subscription's filter rejects it: \(members[slot]?.group.filter?.tags.description ?? "")"
+        let filters = members[slot]?.group.filters
+        let filter = TagFilter.both(filters?.server, filters?.own?.tags)
+        return "the subscription's filter rejects it: \(filter?.description ?? "")"
     }
 
-    /// Returns a subscriber's filter, and the messages that it has kept from the subscriber since its last one.
-    func skipped(by slot: UInt32) -> (filter: SubscriptionFilter, run: SkippedRun)? {
-        guard let member = members[slot], let filter = member.group.filter else { return nil }
+    /// Returns a subscriber's own filter, and the messages that filters have kept from it since its last one.
+    func skipped(by slot: UInt32) -> (filter: SubscriptionFilter?, run: SkippedRun)? {
+        guard let member = members[slot] else { return nil }
         let followsBroadcasts = places[slot] != nil && member.broadcasts < broadcasts
-        return (filter, followsBroadcasts ? member.skipped.continued(by: member.group.skipped) : member.skipped)
+        let run = followsBroadcasts ? member.skipped.continued(by: member.group.skipped) : member.skipped
+        return (member.group.filters.own, run)
     }
 }
 
@@ -231,9 +338,21 @@ final class RoomAudiences {
     func add(_ session: SessionID, _ filter: SubscriptionFilter, _ start: Hubs.SubscribeResult) -> Bool {
         let audience = byRoom[start.room] ?? RoomAudience()
         guard audience.add(session.slot, filter, after: start.offset, isResumed: start.recovered) else { return false }
-        byRoom[start.room] = audience
-        roomsBySlot[session.slot, default: []].append(start.room)
+        keep(audience, of: start.room, for: session)
         return true
+    }
+
+    /// The same for the server's filter, which comes first.
+    func restrict(_ session: SessionID, by filter: TagFilter, _ start: Hubs.SubscribeResult, isFolded: Bool) {
+        let audience = byRoom[start.room] ?? RoomAudience()
+        let isResumed = start.recovered || !start.wasRecovering && start.publications.isEmpty
+        audience.restrict(session.slot, by: filter, after: start.offset, isResumed: isResumed, isFolded: isFolded)
+        keep(audience, of: start.room, for: session)
+    }
+
+    private func keep(_ audience: RoomAudience, of room: HubRoomID, for session: SessionID) {
+        byRoom[room] = audience
+        if roomsBySlot[session.slot]?.last != room { roomsBySlot[session.slot, default: []].append(room) }
     }
 
     func remove(_ session: SessionID, from room: HubRoomID) {
@@ -257,7 +376,7 @@ extension Publication {
 extension NamespaceRules {
     /// Why subscriptions to these rooms cannot have a filter.
     var filterRefusal: ClientError? {
-        if isKeyed { return .unfilterable("in a keyed room, whose rows could change or vanish unnoticed") }
+        if isKeyed { return .unfilterable("in a keyed room, except with a map subscription") }
         return recovery == .stream ? nil : .unfilterable("with cache recovery, which only reads the latest message")
     }
 }
@@ -266,6 +385,8 @@ extension ClientError {
     static func unfilterable(_ circumstance: String) -> ClientError {
         ClientError(code: 108, message: "a filter is not available " + circumstance)
     }
+
+    static let filteredConsumer = unfilterable("with acknowledgements, which cover every message")
 
     static let tooManyFilters = ClientError(
         code: 111,

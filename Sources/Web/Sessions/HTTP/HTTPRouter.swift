@@ -13,7 +13,7 @@ final class HTTPRouter {
     init(_ configuration: GatewayConfiguration) {
         let ofApps = PusherEndpoint.prefixedRoutes(to: configuration.pusherApps)
         prefixed = (ofApps, PrefixIndex(ofApps.map { Array($0.path.utf8) }))
-        routes += CentrifugoEndpoint.routes + EmulationEndpoint.routes
+        routes += CentrifugoEndpoint.routes + EmulationEndpoint.routes + [UnidirectionalEndpoint.route]
         routes.append(PlainEndpoint.route)
         routes.append(EventEndpoint.route)
         routes.append(StreamEndpoint.route)

@@ -61,6 +61,8 @@ final class PlainSession: ClientSession, SessionProtocol {
         }
         switch message {
         case .message(let content, let user, let room, let extras): publish(content, user, room, extras, id)
+        case .join(let room) where edge.namespaces.looksLikePrefix(RoomName(room)):
+            refuse(ClientError(code: 107, message: "/ws cannot follow a prefix: use an SDK, or /sse?prefix="), id)
         case .join(let room): join(RoomName(room), number(for: id), isServerSide: false)
         case .leave(let room):
             gate.inOrder(RoomName(room)) { [self] in

@@ -6,7 +6,8 @@ import Rooms
 /// The presence channels that a shard's Pusher clients are in. Each follows the member list of its room's owner.
 ///
 /// A newcomer is confirmed when its own join comes back from the owner. Its list then has everybody who was confirmed
-/// before it on any node, and the changes that it gets continue that list exactly.
+/// before it on any node, and the changes that it gets continue that list exactly. Where leaves are delayed, members
+/// are users, and a newcomer whose user is listed already is confirmed at once.
 final class PusherPresence {
     private final class Channel {
         let name: PusherChannel
@@ -17,6 +18,8 @@ final class PusherPresence {
         var newcomers: [ArraySlice<UInt8>: (session: SessionID, user: [UInt8])] = [:]
         /// The confirmed sessions and their users.
         var listeners: [SessionID: [UInt8]] = [:]
+        /// The users that are members themselves. See `PresenceMember.isUser`.
+        var listedUsers: Set<[UInt8]> = []
         private var list: [UInt8]?
 
         init(_ name: PusherChannel, _ room: RoomName, serial: UInt64) {
@@ -56,6 +59,7 @@ final class PusherPresence {
         byRoom[room] = channel
         bySerial[channel.serial] = channel
         if channel.listeners[session.id] == nil { channel.newcomers[socketID] = (session.id, user.id) }
+        if channel.listedUsers.contains(user.id) { confirm(socketID, in: channel) }
         context.noteBrokerCall()
     }
 
@@ -86,14 +90,28 @@ final class PusherPresence {
             let others = channel.listeners.compactMap { $1 == user ? nil : $0 }
             announcer.push([message], in: channel.room, to: others) { message, _, out in out += message }
         }
-        for case .joined(let member) in events {
-            // The join may be from an earlier subscription of the same connection, which has ended since.
-            guard let (id, user) = channel.newcomers[member.client], channel.roster.contains(user),
-                let session = sessions[id] as? PusherSession
-            else { continue }
-            (channel.newcomers[member.client], channel.listeners[id]) = (nil, user)
-            channel.sendList(to: session)
-            session.wasConfirmed(in: channel.room)
+        for event in events {
+            switch event {
+            case .left(let member) where member.isUser: channel.listedUsers.remove(Array(member.user))
+            case .joined(let member) where member.isUser:
+                channel.listedUsers.insert(Array(member.user))
+                let waiting = channel.newcomers.filter { $0.value.user[...] == member.user }.keys
+                for socketID in waiting.sorted(by: { $0.lexicographicallyPrecedes($1) }) {
+                    confirm(socketID, in: channel)
+                }
+            case .joined(let member): confirm(member.client, in: channel)
+            case .left, .updated: break
+            }
         }
+    }
+
+    private func confirm(_ socketID: ArraySlice<UInt8>, in channel: Channel) {
+        // The join may be from an earlier subscription of the same connection, which has ended since.
+        guard let (id, user) = channel.newcomers[socketID], channel.roster.contains(user),
+            let session = sessions[id] as? PusherSession
+        else { return }
+        (channel.newcomers[socketID], channel.listeners[id]) = (nil, user)
+        channel.sendList(to: session)
+        session.wasConfirmed(in: channel.room)
     }
 }

@@ -125,6 +125,11 @@ struct SettingsReview {
         // subscription is to the live member list of another room, and `guardedRoom` is that other room.
         let room = membership.guardedRoom
         let row = membership.followsMembers ? former.row(of: room) : membership.namespace
+        if membership.isPrefix {
+            // Each message is judged anew. But the hook's consent may be outdated, and other rooms may have opened.
+            return hasOtherAccess(room, formerRow: row) || !namespaces[namespaces.row(of: room)].allowsPrefixes
+                || former.hooks(of: room)?.subscribe != namespaces.hooks(of: room)?.subscribe ? .renew : .keep
+        }
         if hasOtherAccess(room, formerRow: row) {
             if membership.sharesCursor(as: session.identity),
                 let reason = namespaces.decide(.shareCursor, in: room, by: session.identity)
@@ -148,6 +153,7 @@ struct SettingsReview {
             usesDeltas && !new.hasDeltas || membership.map == .keys && old.isKeyed && !new.isKeyed
             || membership.followsMembers && old.presence.answers && !new.presence.answers
             || membership.wantsJoinLeave && old.presence.announces && !new.presence.announces
+            || membership.serverFilter != nil && old.settings.isEditable != new.settings.isEditable
             || membership.ackWindow != nil && old.settings.redelivery != new.settings.redelivery
         return losesFeature ? .renew : .keep
     }

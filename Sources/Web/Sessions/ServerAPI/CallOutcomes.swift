@@ -51,6 +51,9 @@ extension ServerCalls.Answer {
         case .published(.success(.scheduled(let due))):
             guard case .publish(let request) = step else { return .failure(Failure(.internalError)) }
             return .success(.schedule(id: Array(request.schedule?.id ?? []), due: due))
+        case .unread(let result): return result.mapError { Failure($0) }
+        case .published(.success(.marked(let marker))):
+            return .success(.marked(epoch: marker.epoch, offset: marker.offset))
         case .published(.success(.erasureFinished)): return .success(.erased(isComplete: true))
         case .published(.success(.removed(let count))):
             if case .unschedule = step { return .success(.unschedule(wasWaiting: count > 0)) }

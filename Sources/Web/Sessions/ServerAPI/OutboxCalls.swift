@@ -74,8 +74,9 @@ package final class OutboxCalls: OutboxAPI, APICaller {
         case .published(.failure(let error)), .history(.failure(let error)), .channels(.failure(let error)):
             answer = .failure(OutboxRefusal(error.clientError, cause: error))
         case .presence(.failure(let error)): answer = .failure(OutboxRefusal(error.clientError))
-        case .sessions(.failure(let error)): answer = .failure(OutboxRefusal(error))
-        case .history(.success), .channels(.success), .presence(.success), .sessions(.success): answer = .success(nil)
+        case .sessions(.failure(let error)), .unread(.failure(let error)): answer = .failure(OutboxRefusal(error))
+        case .history(.success), .channels(.success), .presence(.success), .sessions(.success), .unread(.success):
+            answer = .success(nil)
         }
         let receive = self.receive
         receive?(number, answer)

@@ -22,6 +22,7 @@ struct ServerCalls {
         case presence(Result<PresencePage, PresenceError>)
         case channels(Result<ChannelReply, RequestError>)
         case sessions(Result<SessionReport, ClientError>)
+        case unread(Result<ServerResult, ClientError>)
     }
 
     /// The call in progress.

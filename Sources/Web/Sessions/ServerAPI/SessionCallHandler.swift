@@ -94,6 +94,7 @@ struct SessionCallHandler {
                 answer.report.count(count, in: Array(room.bytes))
             }
         case .report(let channel): answer.report.deliveries = dispatcher.reports[RoomName(channel)]
+        case .revoke: preconditionFailure("the cluster's records serve this call")
         case .info:
             let counts = connectionsByRoom(chosen, readers)
             answer.users = Set(clients.map { $0.identity.user }).subtracting([[]])
@@ -161,7 +162,10 @@ extension ClientSession {
     /// The membership for a backend's subscription. The request counts as a subscription token.
     private func membership(by subscription: ServerSubscription, for number: UInt64) -> Membership {
         var given = membership(RoomName(subscription.request.channel), for: number, isServerSide: true)
-        admit(&given, by: RoomGrant(details: given.details, end: subscription.end, source: .token))
+        var grant = RoomGrant(details: given.details, end: subscription.end, source: .token)
+        // The connection's own filter goes on following its token.
+        grant.details.filter = nil
+        admit(&given, by: grant)
         if let end = subscription.end {
             // The client has no token to refresh, so it needs no grace period.
             given.tokenDeadline = edge.authenticator.deadline(ofTokenUntil: end, withGrace: false)

@@ -88,6 +88,11 @@ struct StepSender {
                 idempotencyKey: [],
                 author: .unknown
             )
+        case .unread(let request): try count(request, by: identity, token)
+        case .markRead(let request):
+            let user = try reader(request.user, named: identity)
+            let pass = try admit(AccessRequest(identity, .read, in: RoomName(request.channel)))
+            do { try edge.unread.mark(request, pass, for: user, token) } catch { throw Failure(error) }
         case .invalid(let error): throw Failure(error)
         case .broadcast, .batch, .pipeline, .changes, .report: preconditionFailure("these consist of steps")
         }
@@ -97,6 +102,41 @@ struct StepSender {
         let gate = edge.gate
         do { return try gate.admit(request, &allowance) } catch {
             throw Failure(status: error.status, error: error.error)
+        }
+    }
+
+    /// Without authentication, anybody may claim any name anyway.
+    private func checkMayNameUsers(_ identity: Identity) throws(Failure) {
+        guard identity.isBackend || !edge.knowsUsers else { throw refuseWithoutKey(identity) }
+    }
+
+    private func reader(_ user: ArraySlice<UInt8>, named identity: Identity) throws(Failure) -> UserKey {
+        try checkMayNameUsers(identity)
+        return UserKey(user: Array(user))
+    }
+
+    private mutating func count(_ request: UnreadRequest, by identity: Identity, _ token: RequestToken) throws(Failure)
+    {
+        if let error = edge.unread.refusal { throw Failure(error) }
+        let (user, edge) = (try reader(request.user, named: identity), edge)
+        let done: UnreadCalls.Done = {
+            edge.sessions.apiCaller(of: token.session)?.take(.unread($0), to: token.command)
+        }
+        guard let prefix = request.prefix.map({ RoomName(prefix: $0) }) else {
+            return edge.unread.count(request, of: user, token, reader: edge.gate.reader(identity)) {
+                (room) throws(RoomRefusal) in
+                try edge.gate.admit(AccessRequest(identity, .read, in: room))
+            } then: {
+                done($0)
+            }
+        }
+        let pass = try admit(AccessRequest(identity, .prefix(nil), in: prefix))
+        edge.unread.count(request, under: pass, of: user, mayBeFiltered: false, token) {
+            edge.gate.reader(identity)
+        } pass: {
+            edge.gate.pass(for: $0, under: prefix, identity, grant: nil)
+        } then: {
+            done($0)
         }
     }
 
@@ -165,7 +205,8 @@ struct StepSender {
         _ token: RequestToken
     ) throws(Failure) {
         let room = RoomName(request.channel)
-        if let error = edge.policy.refusal(ofUnsupported: request.unsupported.map(\.description), in: room) {
+        guard request.unsupported.isEmpty else {
+            let error = PublishRequest.refusal(of: request.unsupported.map(\.description))
             edge.diagnostics.refused(identity, in: room, "publish: \(error.message)")
             throw Failure(error)
         }
@@ -193,16 +234,12 @@ struct StepSender {
     {
         let room = RoomName(request.channel)
         let hasOptions = request.mayHaveOptions
-        if hasOptions, !request.unsupported.isEmpty,
-            let error = edge.policy.refusal(ofUnsupported: request.unsupported.map(\.description), in: room)
-        {
-            throw Failure(error)
-        }
+        if hasOptions { try checkOptions(of: request, by: identity) }
         let operation = AccessRequest.Operation.publish(count: 1, largest: request.data.count, isKeyed: false)
         var access = AccessRequest(identity, operation, in: room)
         if hasOptions { access.change = request.target?.kind }
         let pass = try admit(access)
-        if hasOptions, changeOrSchedule(request, by: identity, pass, token) { return }
+        if hasOptions, sendSpecial(request, by: identity, pass, token) { return }
         edge.rooms.publish(
             token,
             pass,
@@ -213,9 +250,25 @@ struct StepSender {
         )
     }
 
-    /// Returns false if the request asks for neither.
     @inline(never)
-    private func changeOrSchedule(
+    private func checkOptions(of request: PublishRequest, by identity: Identity) throws(Failure) {
+        guard request.unsupported.isEmpty else {
+            throw Failure(PublishRequest.refusal(of: request.unsupported.map(\.description)))
+        }
+        guard request.hasExtras else { return }
+        if let error = edge.policy.refusal(ofExtrasIn: request) { throw Failure(error) }
+        guard !request.extras.user.isEmpty else { return }
+        try checkMayNameUsers(identity)
+        guard edge.namesSenders else {
+            throw Failure(
+                ClientError(code: 108, message: "not available in Redis mode, whose messages have no sender: user")
+            )
+        }
+    }
+
+    /// Sends a change, a scheduled message or one with extras. Returns false if the request is none of these.
+    @inline(never)
+    private func sendSpecial(
         _ request: PublishRequest,
         by identity: Identity,
         _ pass: RoomPass,
@@ -226,12 +279,17 @@ struct StepSender {
             edge.rooms.change(token, pass, command)
             return true
         }
-        guard let schedule = request.schedule else { return false }
+        guard let schedule = request.schedule else {
+            guard request.hasExtras else { return false }
+            let command = request.command(from: request.namedSender, by: edge.policy.author(identity, of: request))
+            edge.rooms.publish(token, pass, command, skipsHistory: request.extras.skipsHistory)
+            return true
+        }
         var message = ScheduledMessage(
             id: Array(schedule.id),
             due: schedule.time,
             idempotencyKey: Array(request.idempotencyKey),
-            body: Array(request.encodedBody())
+            body: Array(request.encodedBody(from: request.namedSender))
         )
         message.author = edge.policy.author(identity, of: request)
         edge.rooms.perform(token, pass) { .schedule($0, message, delay: schedule.delay) }
@@ -253,9 +311,11 @@ extension ServerCall {
             switch call.action {
             case .subscribe(let subscription): return key.covers(RoomName(subscription.request.channel))
             case .unsubscribe(let room), .report(let room): return key.covers(RoomName(room))
-            case .disconnect, .refresh, .list, .channels, .info: return false
+            case .disconnect, .refresh, .list, .channels, .info, .revoke: return false
             }
-        case .invalid: return true
+        case .markRead(let request): return key.covers(RoomName(request.channel))
+        // The gate judges each room of these.
+        case .unread, .invalid: return true
         case .webhookRetry, .broadcast, .batch, .pipeline, .changes, .report: return false
         }
     }

@@ -147,7 +147,7 @@ struct PublishVerdict {
             step = .dropped
             detail = duplicate
         case .scheduled(let due): detail = "scheduled, due in \(due - min(due, time)) ms"
-        case .removed, .erasureFinished: break
+        case .removed, .erasureFinished, .marked: break
         case .unmet:
             step = .refused
             detail = "a condition on the row key does not hold"

@@ -12,8 +12,10 @@ enum Framing: Hashable {
         case events
         /// Server-sent events that the protocol writes in full.
         case verbatim
+        /// Like `events`, for a client that sends no commands. Its events are bare pushes, and so is the connect reply.
+        case pushes
 
-        var transportName: String { self == .lines ? "http_stream" : "sse" }
+        var transportName: String { self == .lines ? "http_stream" : self == .pushes ? "uni_sse" : "sse" }
     }
 
     /// With `windowBits`, publications may be compressed.
@@ -22,6 +24,7 @@ enum Framing: Hashable {
     case http(Layout, isChunked: Bool)
 
     var isWebSocket: Bool { if case .webSocket = self { true } else { false } }
+    var isUnidirectional: Bool { if case .http(.pushes, _) = self { true } else { false } }
 
     /// The name that backends and operators see.
     var transportName: String {
@@ -56,6 +59,9 @@ enum Framing: Hashable {
             escapeNonASCII(in: &out)
             out.append(UInt8(ascii: "\n"))
         case .events: enclose(&out, "data: ", "\n\n")
+        case .pushes:
+            UnidirectionalEndpoint.unwrap(&out)
+            enclose(&out, "data: ", "\n\n")
         case .lines, .verbatim: break
         }
         if isChunked { enclose(&out, String(out.count, radix: 16) + "\r\n", "\r\n") }

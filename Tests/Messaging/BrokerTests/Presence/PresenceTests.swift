@@ -22,6 +22,32 @@ import Testing
         return (ann, bob, olga)
     }
 
+    @Test func `with a delay, a user who comes back in time has never left, even if the owner dies`() throws {
+        let scene = try PresenceScene { settings in
+            var policy = NamespacePolicy()
+            policy.leaveDelay = 20_000
+            settings.hub.namespaces = NamespaceTable([policy])
+        }
+        scene.cluster.announceLevels([1: FeatureLevel.newest, 2: FeatureLevel.newest, 3: FeatureLevel.newest])
+        scene.run(milliseconds: 7000)
+        let (ann, bob, _) = try threeVisitors(scene)
+        scene.close(bob)
+        scene.run(milliseconds: 15_000)
+        let second = scene.visit("second tab", "hall", on: bob.node, user: "bob")
+        scene.run(milliseconds: 1000)
+        #expect(try scene.names(in: "hall", at: ann.node) == ["user:ann", "user:bob", "user:olga"])
+        scene.kill(try scene.nodes(of: "hall").owner)
+        scene.run(milliseconds: 10_000)
+        #expect(try scene.names(in: "hall", at: ann.node) == ["user:ann", "user:bob", "user:olga"])
+        scene.visit("olga's next", "hall", on: ann.node, user: "olga")
+        scene.run(milliseconds: 30_000)
+        scene.close(second)
+        scene.run(milliseconds: 19_000)
+        #expect(ann.takeEvents() == [])
+        scene.run(milliseconds: 2000)
+        #expect(ann.takeEvents() == ["-user:bob"])
+    }
+
     @Test("every node lists the members of all nodes, and counts clients and users", arguments: ["hall", "be:hall"])
     func lists(room: String) throws {
         let scene = try PresenceScene()
@@ -333,7 +359,7 @@ import Testing
             if random.chance(step < 4000 ? 9 : 1, in: 10) {
                 #expect(roster.set(member, call: 1) == model.updateValue(member, forKey: member.id))
             } else {
-                #expect(roster.remove(member.id) == (model.removeValue(forKey: member.id) != nil))
+                #expect((roster.remove(member.id) != nil) == (model.removeValue(forKey: member.id) != nil))
             }
             guard step % 500 == 0 else { continue }
             let rest = model.values.filter { $0.id >= member.id }.sorted { $0.id < $1.id }

@@ -12,7 +12,7 @@ def wrong_credentials_are_refused(cell):
 
 @rule("token")
 def tokens_with_unsupported_restrictions_are_refused(cell):
-    options = {"server_tags_filter": {"key": "team", "cmp": "eq", "val": "sales"}}
+    options = {"server_tags_filter": {"key": "team", "cmp": "like", "val": "sales"}}
     with cell.refused():
         cell.enter(cell.user(subs={cell.room: options}))
 

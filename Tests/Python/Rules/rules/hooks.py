@@ -206,7 +206,7 @@ def publish_hook_sets_idempotency_key(cell):
 
 @rule("publish publish_hook", **PUBLISH_HOOK, namespace={"max_message_size": "1KiB"})
 def publish_hook_cannot_exceed_room(cell):
-    for answer in (result(data="x" * 2000), result(skip_history=True), result(version=2)):
+    for answer in (result(data="x" * 2000), result(key_mode="if_new")):
         cell.hook("publish", answer)
         with cell.refused():
             cell.publish()

@@ -2,7 +2,10 @@
 
 import json
 
-from rules import MEMBERS, rule
+from rules import MEMBERS, SUBSCRIBE_HOOK, result, rule
+from ways import Refusal
+
+NOT_STAFF = {"key": "for", "cmp": "neq", "val": "staff"}
 
 
 @rule("subscribe", covers="subscribeRole", namespace=MEMBERS)
@@ -81,3 +84,24 @@ def only_nodes_write_to_mirrors(cell):
     cell.publish(room=cell.room_named("other"))
     with cell.refused():
         cell.publish()
+
+
+def hides_or_refuses(cell, visitor):
+    try:
+        client = cell.subscribe(visitor)
+    except Refusal as refusal:
+        assert cell.way.name == "streams" and "filter" in str(refusal), refusal
+        return
+    cell.site.api("publish", channel=cell.room, data={"text": "secret"}, tags={"for": "staff"})
+    assert cell.hears(client) and "secret" not in json.dumps(client.frames)
+
+
+@rule("subscribe token")
+def filter_of_token_hides_messages(cell):
+    hides_or_refuses(cell, cell.user(server_tags_filter=NOT_STAFF))
+
+
+@rule("subscribe subscribe_hook", **SUBSCRIBE_HOOK)
+def filter_of_subscribe_hook_hides_messages(cell):
+    cell.hook("subscribe", result(server_tags_filter=NOT_STAFF))
+    hides_or_refuses(cell, cell.user())

@@ -52,7 +52,7 @@ final class MessageLedger {
             if let publication { commit(publication, room, epoch) }
         case .roomsDeleted(let count): simulation.sometimes.note(.roomEnded, count)
         case .moved: simulation.sometimes.note(.moved)
-        case .published, .cursorsMoved: break
+        case .published, .cursorsMoved, .marked: break
         }
     }
 

@@ -76,7 +76,7 @@ struct ClientDispatch {
         case .channels(let token, let result): (client(token.session) as? TableUser)?.take(result)
         // Browsers leave through their edge. The clients without one stay, as those of `/ws` do.
         case .stranded: node.cluster.sometimes.note(.sessionStranded)
-        case .dropped, .received, .keysChanged, .patternSubscribed, .patternMessage, .roster: break
+        case .dropped, .received, .keysChanged, .patternSubscribed, .patternMessage, .roster, .prefix: break
         }
     }
 

@@ -164,7 +164,7 @@ import Testing
         try node.answerHook(.success(result))
         client.gets("'channel':'a','unsubscribe':{'code':2000")
         node.run(seconds: 3)
-        (result.end, result.unsupported) = (node.loop.wall + 2000, ["server_tags_filter"])
+        (result.end, result.unsupported) = (node.loop.wall + 2000, ["override in this form"])
         try node.answerHook(.success(result))
         #expect(node.edge.metrics.closedByCode[3005] == 1)
     }
@@ -195,7 +195,7 @@ import Testing
         var (expired, past, filtered, brief) = (HookResult(), HookResult(), HookResult(), HookResult())
         expired.isExpired = true
         past.end = node.loop.wall
-        filtered.unsupported = ["server_tags_filter"]
+        filtered.unsupported = ["override in this form"]
         brief.end = node.loop.wall + 2000
         brief.details.forcesJoinLeave = false
         for (result, answer) in zip([expired, past, filtered, brief], [":110,", ":110,", ":108,", "'epoch'"]) {

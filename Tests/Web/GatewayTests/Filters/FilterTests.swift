@@ -136,7 +136,7 @@ import Testing
         let (tf, client) = ("'tf':\(filter("x"))", EdgePeer(.quiet()))
         client.ask("'subscribe':{'channel':'a','tf':{'key':'s'}}", "'code':107…cmp must be")
         client.ask("'subscribe':{'channel':'a','ack':{},\(tf)}", "'code':108…acknowledgements")
-        client.ask("'subscribe':{'channel':'a','type':1,\(tf)}", "'code':108…map subscription")
+        client.ask("'subscribe':{'channel':'a','type':2,\(tf)}", "'code':108…list of members")
         let guest = EdgePeer(.quiet { $0.namespaces[0].anonymousSubscribe = false })
         guest.ask("'subscribe':{'channel':'a',\(tf)}", "'error':{'code':10")
         let keyed = EdgePeer(.quiet { $0.namespaces[0].table = TableRules() })
