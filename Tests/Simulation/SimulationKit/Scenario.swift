@@ -3,8 +3,8 @@ import Primitives
 /// What clients and operators use in a run.
 package enum Feature: CaseIterable, Sendable {
     case subscribers, consumers, readers, bestEffort, presence, tables
-    /// Comes before `lifecycle`, whose final check expects its browsers to have left.
-    case edits
+    /// These come before `lifecycle`, whose final check expects their browsers to have left.
+    case edits, sidebar
     case lifecycle, schedules, webhooks, revocations
     case keys, scripts, mirrors, locks
     case backups, standby
@@ -31,6 +31,7 @@ package enum Feature: CaseIterable, Sendable {
         case .presence: .presenceExact
         case .tables: .tablesExact
         case .edits: .foldedExact
+        case .sidebar: .countsExact
         case .lifecycle: .deadLetter
         case .schedules: .scheduleReleased
         case .webhooks: .webhookDelivered
@@ -126,6 +127,7 @@ package struct Scenario: Equatable, Sendable {
         let faultShare: UInt64 = random.pick(isAlone ? [4, 8] : [1, 2, 4, 8])
         let features = Feature.allCases.filter { (feature: Feature) -> Bool in
             if feature == .edits { return SplitMix64.mix(seed &+ 5) % 16 < featureShare }
+            if feature == .sidebar { return SplitMix64.mix(seed &+ 33) % 16 < featureShare }
             if feature == .outbox { return SplitMix64.mix(seed &+ 6) % 16 < featureShare }
             if feature == .replicaReads { return SplitMix64.mix(seed &+ 7) % 16 < featureShare }
             if feature == .reloads || feature == .classChanges { return SplitMix64.mix(seed &+ 9) % 16 < featureShare }

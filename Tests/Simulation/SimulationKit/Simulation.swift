@@ -29,6 +29,7 @@ package final class Simulation {
     private(set) lazy var messages = MessageLedger(self)
     private(set) lazy var keys = KeyLedger(self)
     private(set) lazy var edits = EditModel(self)
+    let sidebar = SidebarModel()
     /// When an operator first forced a promotion or restored a majority, which may lose acknowledged writes. From then
     /// on, rooms may begin new epochs, and only the guarantees that survive that are checked.
     private(set) var firstLoss: Instant?

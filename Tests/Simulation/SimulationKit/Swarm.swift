@@ -97,6 +97,7 @@ struct Swarm {
         if scenario.has(.edits) {
             namespaces = NamespaceTable(namespaces.policies + [EditModel.policy(seed: scenario.seed)])
         }
+        if scenario.has(.sidebar) { namespaces = NamespaceTable(namespaces.policies + [SidebarModel.policy]) }
         if scenario.has(.plainChannels) { namespaces = NamespaceTable(namespaces.policies + [ChannelVisitor.policy]) }
         rooms = Swarm.drawRooms(&random)
         (publishers, subscribers) = (random.pick(2...7), random.pick(1...6))

@@ -329,7 +329,10 @@ final class Oracle {
         let before = edits.status(of: references[group].state)
         do {
             let effects = try references[group].append(entry)
-            for effect in effects { cluster.simulation.messages.take(effect) }
+            for effect in effects {
+                cluster.simulation.messages.take(effect)
+                cluster.simulation.sidebar.take(effect)
+            }
             if let before, let after = edits.status(of: references[group].state) {
                 edits.take(effects, from: before, to: after)
             }

@@ -116,6 +116,7 @@ package enum Sometimes: String, CaseIterable, Sendable {
     case presenceExact = "presence found exact"
     case tablesExact = "a client's table found exact"
     case foldedExact = "a browser's folded messages found exact"
+    case countsExact = "a browser's unread counts found exact"
     case mirrorExact = "the mirror found to have the keys"
     case scheduleReleased = "scheduled message published"
     case outboxExact = "every row of a PostgreSQL outbox found once and in order"

@@ -24,6 +24,9 @@ class CentrifugoClient: Client, StreamClient {
     var isEstablished: Bool { true }
     /// Takes a reply or a push.
     func handle(_ message: ServerMessage.Content) {}
+
+    /// The same for a client that needs more of the message's text.
+    func handle(_ message: ServerMessage.Content, text: [UInt8]) { handle(message) }
     /// The server has closed the connection with the code for revoked users.
     func wasExpelled() { simulation.fail("browser \(number) was closed, although its user was not revoked") }
     /// The connection has ended.
@@ -124,11 +127,12 @@ class CentrifugoClient: Client, StreamClient {
     private func handle(_ event: FrameEvent, _ raw: UnsafeMutableRawBufferPointer) {
         switch event.kind {
         case .text:
-            guard let messages = try? ServerMessage.decode(event.payload(in: raw)) else {
+            let text: [UInt8] = event.payload(in: raw)
+            guard let messages = try? ServerMessage.decode(text) else {
                 return simulation.fail("browser \(number) got invalid JSON")
             }
-            for message in messages where stream != nil {
-                if case .ping = message { say("{}") } else { handle(message) }
+            for (message, line) in zip(messages, text.split(separator: UInt8(ascii: "\n"))) where stream != nil {
+                if case .ping = message { say("{}") } else { handle(message, text: Array(line)) }
             }
         case .close:
             if event.closeCode?.rawValue == Disconnect.forceDisconnect.code { wasExpelled() }

@@ -42,6 +42,10 @@ enum Workload {
         case .edits:
             return times(3) { Editor(simulation) }
                 + [false, false, true].map { FoldingBrowser(simulation, isFiltered: $0) }
+        case .sidebar:
+            return ["eve", "eve", SidebarUser.guest].map { SidebarUser(simulation, user: $0) } + [
+                SidebarWriter(simulation)
+            ]
         case .lifecycle:
             let browsers = [Browser(simulation, room: room()), Browser(simulation, room: "room-0", isStuck: true)]
             return browsers + [LifecycleCheck(simulation)]

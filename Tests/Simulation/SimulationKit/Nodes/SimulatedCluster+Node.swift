@@ -122,9 +122,10 @@ extension SimulatedCluster {
     private func chooseConfiguration(of node: SimulatedNode) {
         node.hasOldConfiguration = false
         guard swarm.nodes > 2, node.agreed != nil, !nodes.contains(where: \.hasOldConfiguration) else { return }
-        // The agreement on editable namespaces and plain channels comes last.
+        // The agreement on editable namespaces, plain channels and read markers comes last.
         if scenario.has(.edits), node.agreed?.settings.namespaces.hasEditableRooms != true { return }
         if scenario.has(.plainChannels), node.agreed?.settings.namespaces.hasPlainChannels != true { return }
+        if scenario.has(.sidebar), node.agreed?.settings.namespaces.needsLevel7 != true { return }
         node.hasOldConfiguration = SplitMix64.mix(seed &+ UInt64(node.index) << 40 &+ UInt64(node.life)) % 3 == 0
         if node.hasOldConfiguration { sometimes.note(.oldFile) }
     }
@@ -145,7 +146,12 @@ extension SimulatedCluster {
             if configuration.namespaces.isEmpty { configuration.namespaces = [GatewayNamespace()] }
             configuration.namespaces[0].hasDeltas = true
         }
-        if scenario.has(.revocations) { configuration.tokens = SimulatedTokens() }
+        if scenario.has(.sidebar) {
+            var namespace = GatewayNamespace(prefix: Array(SidebarModel.prefix.utf8))
+            (namespace.keepsReadMarkers, namespace.allowsPrefixes, namespace.isEditable) = (true, true, true)
+            configuration.namespaces.insert(namespace, at: 0)
+        }
+        if scenario.has(.revocations) || scenario.has(.sidebar) { configuration.tokens = SimulatedTokens() }
         let actions = RESPActions(
             save: { _, done in done(.done) },
             process: { ProcessStatistics() },

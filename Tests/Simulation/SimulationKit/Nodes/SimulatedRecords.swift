@@ -1,4 +1,5 @@
 import Access
+import ClientProtocol
 import PeerProtocol
 import Primitives
 import Sessions
@@ -28,6 +29,9 @@ struct SimulatedTokens: TokenVerifier {
         var claims = TokenClaims()
         claims.user = Array(token.prefix { $0 != UInt8(ascii: ".") })
         claims.issued = Timestamp(String(decoding: token.dropFirst(claims.user.count + 1), as: UTF8.self))
+        if claims.user.elementsEqual(SidebarUser.guest.utf8) {
+            claims.filter = try? TagFilter.read(ArraySlice(SidebarModel.guestFilter.utf8), as: .json).get()
+        }
         return claims
     }
 }
