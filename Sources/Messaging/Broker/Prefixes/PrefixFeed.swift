@@ -13,7 +13,7 @@ struct PrefixFeed {
     var needsTick: Bool { !behind.isEmpty }
 
     mutating func noteMarker(of user: UserKey, in room: RoomName, _ audience: Audience) {
-        if audience.isUnderPrefix(room) { marked.append((room, user)) }
+        if audience.mayBeUnderPrefix(room) { marked.append((room, user)) }
     }
 
     /// The node has not been sent something.

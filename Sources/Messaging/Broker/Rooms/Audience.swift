@@ -39,7 +39,7 @@ final class Audience {
 
     var roomNames: Dictionary<RoomName, some Any>.Keys { rooms.keys }
 
-    /// Whether only the rooms that pass `isUnderPrefix` have subscribers.
+    /// Whether only the rooms that pass `mayBeUnderPrefix` have subscribers.
     var hasOnlyPrefixes: Bool { rooms.isEmpty && !hasPatterns }
     private var hasPatterns: Bool { patterns.indices.contains { !patterns[$0].list.rows.isEmpty } }
 
@@ -48,13 +48,14 @@ final class Audience {
 
     var mayHavePrefixes: Bool { !patterns.isEmpty }
 
-    func isUnderPrefix(_ room: RoomName) -> Bool {
-        for row in patterns.indices where patterns[row].list.prefixes.matches(room) { return true }
+    /// `nodes(withPrefixOf:)` knows for sure.
+    func mayBeUnderPrefix(_ room: RoomName) -> Bool {
+        for row in patterns.indices where patterns[row].list.prefixes.mayMatch(room) { return true }
         return false
     }
 
     func nodes(withPrefixOf room: RoomName) -> [NodeID] {
-        isUnderPrefix(room) && !room.isHidden ? patterns.filter { $0.list.prefixes.matches(room) }.map(\.node) : []
+        mayBeUnderPrefix(room) && !room.isHidden ? patterns.filter { $0.list.prefixes.matches(room) }.map(\.node) : []
     }
 
     func hasListeners(_ room: RoomName) -> Bool { rooms.index(forKey: room) != nil }

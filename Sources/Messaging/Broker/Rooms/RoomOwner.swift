@@ -299,7 +299,7 @@ final class RoomOwner: Owner {
             context.counters.publishesAccepted += 1
             context.busyNames.sample(room(), partition)
             if context.hub.observer != nil { notifyObserver(of: publication(), in: room(), epoch: epoch) }
-            guard needsRooms || mayNeedRooms && audience.isUnderPrefix(room()) else { return 0 }
+            guard needsRooms || mayNeedRooms && audience.mayBeUnderPrefix(room()) else { return 0 }
             return outgoing.add(publication(), in: room(), epoch: epoch, audience)
         }
         let count = effects.count

@@ -2,13 +2,13 @@ import Primitives
 
 /// Values by the beginnings of rooms' names, which come and go with their subscribers.
 ///
-/// Every publish looks here, and most match nothing. So a lookup passes over the name once, and tests one bit for each
-/// length that a prefix has. Only a set bit leads to the dictionary.
+/// Every publish looks here, and most match nothing. So a lookup passes over the name once, and tests two bits for
+/// each length that a prefix has. Only if both are set does it go on to the dictionary.
 package struct PrefixMap<Value> {
     private static var bitsPerPrefix: Int { 64 }
 
     private var values: [RoomName: Value] = [:]
-    /// A bit for the hash of each prefix, and of removed ones until the next rebuild. Its size is a power of two.
+    /// A Bloom filter of the prefixes, and of removed ones until the next rebuild. Its size is a power of two.
     private var bits: [UInt64] = []
     /// Their lengths, sorted.
     private var lengths: [Int] = []
@@ -54,7 +54,7 @@ package struct PrefixMap<Value> {
     }
 
     @inline(__always) private static func bit(of hash: UInt64, words: Int) -> (word: Int, mask: UInt64) {
-        (Int(truncatingIfNeeded: hash &>> 32) & (words &- 1), 1 &<< (hash &>> 58))
+        (Int(truncatingIfNeeded: hash &>> 32) & (words &- 1), 1 &<< (hash &>> 58) | 1 &<< (hash &>> 52))
     }
 
     /// Returns the length of the shortest prefix of the name, of at least `least` bytes, that may be here.
@@ -65,7 +65,7 @@ package struct PrefixMap<Value> {
                 let length = lengths[place]
                 guard length <= bytes.count else { break }
                 let (word, mask) = PrefixMap.bit(of: hasher.hash(bytes, upTo: length), words: bits.count)
-                if bits[word] & mask != 0, length >= least { return length }
+                if bits[word] & mask == mask, length >= least { return length }
             }
             return nil
         }
@@ -81,8 +81,11 @@ package struct PrefixMap<Value> {
         return found
     }
 
+    /// False only if `matches` is. It calls nothing, and so retains nothing.
+    @inline(__always) package func mayMatch(_ name: RoomName) -> Bool { candidate(in: name, least: 0) != nil }
+
     @inline(__always) package func matches(_ name: RoomName) -> Bool {
-        candidate(in: name, least: 0) != nil && !values(matching: name).isEmpty
+        mayMatch(name) && !values(matching: name).isEmpty
     }
 }
 
