@@ -26,6 +26,8 @@ final class SidebarUser: CentrifugoClient {
     private var isSubscribed = false
     private var hasLeft = false
     private var isStale = true
+    /// An offset was skipped, and no notice has come since. A later marker or call would hide that from the counts.
+    private var isOwedNotice = false
     private var rows: [String: Row] = [:]
     private var call: Call?
     private var marks: [UInt64: String] = [:]
@@ -45,9 +47,14 @@ final class SidebarUser: CentrifugoClient {
 
     override func begin() { step() }
     override var isEstablished: Bool { isSubscribed }
-    override func forgetSession() { (isSubscribed, isStale, call, marks, delivered) = (false, true, nil, [:], [:]) }
+
+    override func forgetSession() {
+        (isSubscribed, isStale, isOwedNotice) = (false, true, false)
+        (call, marks, delivered) = (nil, [:], [:])
+    }
+
     override var state: String {
-        "sidebar of \(user), subscribed: \(isSubscribed), stale: \(isStale), \(rows.sorted { $0.key < $1.key })"
+        "sidebar of \(user), subscribed: \(isSubscribed), stale: \(isStale), is owed a notice: \(isOwedNotice)"
     }
 
     override var readingPause: Interval {
@@ -63,7 +70,7 @@ final class SidebarUser: CentrifugoClient {
             count()
         } else if isSubscribed, !isStopped {
             switch random.below(150) {
-            case 0: moveAway()
+            case 0 where !isOwedNotice: moveAway()
             case 1: slowUntil = simulation.now + random.milliseconds(20...800)
             case ..<30: mark(random.pick(SidebarModel.rooms))
             default: break
@@ -126,7 +133,10 @@ final class SidebarUser: CentrifugoClient {
             expect(row.offset >= answered.ends[room] ?? 0, "was told an outdated end of \(room)")
             expect(row.marker >= answered.markers[room] ?? 0, "has lost her marker in \(room)")
         }
+        let wasOwedNotice = isOwedNotice
         for publication in answered.early { apply(publication) }
+        // The notice for a gap among these may be among them too.
+        if isStale { isOwedNotice = wasOwedNotice }
     }
 
     private func take(_ fields: JSONMembers) {
@@ -152,13 +162,21 @@ final class SidebarUser: CentrifugoClient {
             let isVisible = model.messages(in: room, at: then, ofGuest: isGuest).contains(message)
             expect(isVisible, "got \(room) \(offset), which she must not see")
         }
+        if tags?.string("vencejo.event") == "missed" { isOwedNotice = false }
         if call == nil { apply(publication) } else { call?.early.append(publication) }
     }
 
     private func apply(_ publication: ServerMessage.Publication) {
         let tags = try? JSONMembers(publication.tags)
         let room = tags?.string("vencejo.channel") ?? ""
-        if tags?.string("vencejo.event") == "read", let row = try? JSONMembers(publication.data) { return take(row) }
+        let read = tags?.string("vencejo.event") == "read" ? try? JSONMembers(publication.data) : nil
+        // The guest's filter skips offsets too.
+        if !isGuest, !isStale, let known = rows[room]?.offset,
+            publication.offset > known + 1 || UInt64(read?.seconds("offset") ?? 0) > known
+        {
+            isOwedNotice = true
+        }
+        if let read { return take(read) }
         guard tags?.string("vencejo.event") != "missed", var row = rows[room] else { return isStale = true }
         guard publication.offset > row.offset else { return }
         row.offset = publication.offset
@@ -184,7 +202,7 @@ final class SidebarUser: CentrifugoClient {
         guard !model.openRooms.isEmpty, !simulation.mayHaveLostWrites else { return }
         simulation.wait(.seconds(30), "browser \(number) has the right unread counts") {
             simulation.examineLogs()
-            return isSubscribed && !isStale && call == nil
+            return isSubscribed && !isStale && !isOwedNotice && call == nil
                 && SidebarModel.rooms.allSatisfy { room in
                     let marker = rows[room]?.marker ?? 0
                     return marker >= model.acknowledged[user]?[room] ?? 0
