@@ -25,18 +25,26 @@ struct Callgrind {
     func profile(_ servers: [ServerProcess], keptAt path: String? = nil, of work: () throws -> Void) throws
         -> CallgrindProfile
     {
-        try control("--zero", servers)
+        // `--zero` would keep the instructions of the stubs through which libraries are called.
+        _ = try dump(servers)
         try work()
+        return try zip(servers, dump(servers)).reduce(into: CallgrindProfile()) { sum, dumped in
+            if let path { try dumped.1.write(toFile: "\(path).\(dumped.0.name)", atomically: false, encoding: .utf8) }
+            sum.add(CallgrindProfile(dumped.1))
+        }
+    }
+
+    /// Returns each server's profile since its last one.
+    private func dump(_ servers: [ServerProcess]) throws -> [String] {
         try control("--dump", servers)
         let names = try FileManager.default.contentsOfDirectory(atPath: workspace.path)
-        return try servers.reduce(into: CallgrindProfile()) { sum, server in
+        return try servers.map { server in
             guard let name = names.first(where: { $0.hasPrefix("callgrind.\(server.pid).") }) else {
                 throw BenchError("valgrind has written no profile")
             }
             let text = try String(contentsOfFile: "\(workspace.path)/\(name)", encoding: .utf8)
             try FileManager.default.removeItem(atPath: "\(workspace.path)/\(name)")
-            if let path { try text.write(toFile: "\(path).\(server.name)", atomically: false, encoding: .utf8) }
-            sum.add(CallgrindProfile(text))
+            return text
         }
     }
 
