@@ -8,6 +8,9 @@ enum CountSetup: CaseIterable, Sendable {
     case editable
     case publishHook
     case webhook
+    case sidebar
+    /// The same as `sidebar`, so that two rows can each begin with new rooms.
+    case prefixes
 
     /// The prefix of the rooms that have the setup's feature.
     static let prefix: String = "special:"
@@ -20,6 +23,11 @@ enum CountSetup: CaseIterable, Sendable {
         case .keyed: [(Self.prefix, stored + "keyed = true")]
         case .editable: [(Self.prefix, stored + "editable = true")]
         case .publishHook: [(Self.prefix, stored + "publish_url = \"\(url)\"")]
+        case .sidebar, .prefixes:
+            [
+                (Self.prefix, stored + "read_markers = true\nprefix_subscriptions = true\npresence = true"),
+                ("team:", stored + "prefix_subscriptions = true"),
+            ]
         case .pusher, .tls, .webhook: []
         }
     }
@@ -38,7 +46,7 @@ enum CountSetup: CaseIterable, Sendable {
             """
         // A hook gets cookies, so it needs origins. Under callgrind, a round can outlast the default timeout.
         case .publishHook: "origins = [\"https://example.org\"]\n[http_client]\nrpc_timeout = \"2m\""
-        case .plain, .tls, .keyed, .editable: ""
+        case .plain, .tls, .keyed, .editable, .sidebar, .prefixes: ""
         }
     }
 }

@@ -16,5 +16,5 @@ struct CountedWork: Sendable {
     }
 
     /// A row leaves rooms behind, which later rows on the same nodes pay for. New rows therefore go to the end.
-    static let all: [CountedWork] = rooms + features + keys + protocols + readers + specialRooms
+    static let all: [CountedWork] = rooms + features + keys + protocols + readers + specialRooms + sidebar
 }
