@@ -81,7 +81,7 @@ package struct PrefixMap<Value> {
         return found
     }
 
-    /// False only if `matches` is. It calls nothing, and so retains nothing.
+    /// False only if `matches` is. It asks only the Bloom filter.
     @inline(__always) package func mayMatch(_ name: RoomName) -> Bool { candidate(in: name, least: 0) != nil }
 
     @inline(__always) package func matches(_ name: RoomName) -> Bool {
