@@ -510,7 +510,7 @@ package struct RaftNode: Sendable {
         if applyQueue.hasSnapshot {
             ready.snapshot = applyQueue.takeSnapshot()
         } else if canApply {
-            applyQueue.takeEntries(into: &ready, log: &log)
+            applyQueue.takeEntries(into: &ready, log: &log, role: role)
         }
     }
 
@@ -521,6 +521,10 @@ package struct RaftNode: Sendable {
         if awaited > 0, role == .leader { leadership.replicator.scheduleAll() }
         return leadership.replicator.releaseDeferred() || role == .follower && log.applying < log.appliableEnd
     }
+
+    /// Has a follower hand out these entries together, and no later ones with them. It waits until all of them can be
+    /// applied, whatever `releaseDeferred` says, so the caller must bound that wait. Needs the deferral `.entries`.
+    package mutating func expectRun(_ run: ClosedRange<LogIndex>?) { applyQueue.run = run }
 
     /// Whether this leader holds something back from a follower until a later `releaseDeferred`.
     package var hasDeferred: Bool { leadership.replicator.hasDeferred }

@@ -103,4 +103,6 @@ package enum FeatureLevel {
     @inlinable package static var lastMessages: UInt16 { 7 }
     /// Rooms keep read markers, web clients subscribe to prefixes, leaves can wait, and a publish can have a version.
     @inlinable package static var manyRooms: UInt16 { 7 }
+    /// An owner of keys sends the effects of reads and scripts to its followers, and a batch can be marked as brief.
+    @inlinable package static var keyShortcuts: UInt16 { 7 }
 }

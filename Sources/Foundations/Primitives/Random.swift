@@ -1,13 +1,15 @@
 /// xoshiro256** by Blackman and Vigna, seeded with SplitMix64: the only source of randomness in the cores.
 ///
 /// Source: https://prng.di.unimi.it
-package struct Xoshiro256: RandomNumberGenerator, Sendable {
+package struct Xoshiro256: RandomNumberGenerator, Equatable, Sendable {
     private var state: (UInt64, UInt64, UInt64, UInt64)
 
     package init(seed: UInt64) {
         var mix = SplitMix64(state: seed)
         state = (mix.next(), mix.next(), mix.next(), mix.next())
     }
+
+    package static func == (a: Xoshiro256, b: Xoshiro256) -> Bool { a.state == b.state }
 
     package mutating func next() -> UInt64 {
         let result = rotate(state.1 &* 5, 7) &* 9

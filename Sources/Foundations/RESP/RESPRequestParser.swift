@@ -102,6 +102,7 @@ package struct RESPRequestParser: Sendable {
         var position = head.next
         if count <= 0 { return .command(consumed: position) }
         if resumed > 0 { (found, position) = (arguments.count, resumed) }
+        RESPRequestParser.readPlainArguments(bytes, upTo: Int(count), limits, &position, &found, into: &arguments)
         while found < count {
             guard position < bytes.count else { return suspend(at: position) }
             guard bytes[position] == UInt8(ascii: "$") else { throw .expectedDollar(bytes[position]) }
@@ -124,6 +125,38 @@ package struct RESPRequestParser: Sendable {
             position = stop + 2
         }
         return .command(consumed: position)
+    }
+
+    /// Reads the arguments that are complete and well-formed, as far as `arguments` has space for them. It leaves all
+    /// others to the loop that knows what to do with them.
+    @inline(__always)
+    private static func readPlainArguments(
+        _ bytes: UnsafeRawBufferPointer,
+        upTo count: Int,
+        _ limits: RESPLimits,
+        _ position: inout Int,
+        _ found: inout Int,
+        into arguments: inout [Range<Int>]
+    ) {
+        let missing = min(count, 1024) - arguments.count
+        if missing > 0 { arguments.append(contentsOf: repeatElement(0..<0, count: missing)) }
+        arguments.withUnsafeMutableBufferPointer { ranges in
+            let end = min(count, ranges.count)
+            // The shortest argument here has seven bytes, so its first digits need no check of their position.
+            while found < end, position &+ 7 <= bytes.count, bytes[position] == UInt8(ascii: "$") {
+                var (length, next) = (Int(bytes[position &+ 1]) &- 48, position &+ 2)
+                guard length >= 1, length <= 9 else { return }
+                while next < position &+ 6, bytes[next] &- 48 <= 9 {
+                    (length, next) = (length &* 10 &+ Int(bytes[next] &- 48), next &+ 1)
+                }
+                let stop = next &+ 2 &+ length
+                guard bytes[next] == 13, length <= limits.bulk, next &- position <= limits.line,
+                    stop &+ 2 <= bytes.count
+                else { return }
+                ranges[found] = Range(uncheckedBounds: (next &+ 2, stop))
+                (found, position) = (found &+ 1, stop &+ 2)
+            }
+        }
     }
 
     private mutating func suspend(at position: Int) -> Outcome {

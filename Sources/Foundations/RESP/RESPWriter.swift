@@ -7,7 +7,7 @@ import Primitives
 ///
 /// Source: https://redis.io/docs/latest/develop/reference/protocol-spec/
 package struct RESPWriter: Sendable {
-    package var bytes: [UInt8] = []
+    package var buffer = OutputBuffer()
     /// 2 or 3.
     package var version: UInt8
     /// If false, whole doubles from 1e17 on have an exponent, as versions up to 0.3.0 wrote them.
@@ -22,18 +22,20 @@ package struct RESPWriter: Sendable {
     package init(version: UInt8 = 2) { self.version = version }
 
     package var isRESP3: Bool { version >= 3 }
-    @inlinable package var count: Int { bytes.count }
+    @inlinable package var count: Int { buffer.count }
+    /// A copy of what has been written.
+    package var bytes: [UInt8] { buffer.array }
 
     /// Removes everything that was written since `count` was `mark`.
     package mutating func rollBack(to mark: Int) {
-        bytes.removeSubrange(mark...)
+        buffer.truncate(to: mark)
         isOverflowed = false
     }
 
     /// Returns true if this many more bytes are within the limit. Otherwise the writer has overflowed.
     @inline(__always)
     package mutating func admits(_ count: Int) -> Bool {
-        if bytes.count + count <= limit { return true }
+        if buffer.count &+ count <= limit { return true }
         isOverflowed = true
         return false
     }
@@ -46,7 +48,7 @@ package struct RESPWriter: Sendable {
     }
 
     package mutating func append(_ part: RESPWriter) {
-        if part.isOverflowed { isOverflowed = true } else { raw(part.bytes) }
+        if part.isOverflowed { isOverflowed = true } else { part.buffer.withUnsafeBytes { raw($0) } }
     }
 
     // MARK: Scalars
@@ -54,23 +56,13 @@ package struct RESPWriter: Sendable {
     package mutating func ok() { raw("+OK\r\n") }
 
     package mutating func simple(_ text: StaticString) {
-        bytes.append(UInt8(ascii: "+"))
-        text.withUTF8Buffer { bytes.append(contentsOf: $0) }
-        endLine()
+        text.withUTF8Buffer { text in append(text, after: UInt8(ascii: "+")) }
     }
 
-    package mutating func simple(_ text: String) {
-        bytes.append(UInt8(ascii: "+"))
-        bytes.append(contentsOf: text.utf8)
-        endLine()
-    }
+    package mutating func simple(_ text: consuming String) { text.withUTF8 { append($0, after: UInt8(ascii: "+")) } }
 
     /// `text` begins with the error's code (`ERR`, `WRONGTYPE`). Line ends within the text become spaces.
-    package mutating func error(_ text: String) {
-        bytes.append(UInt8(ascii: "-"))
-        for byte in text.utf8 { bytes.append(byte == 13 || byte == 10 ? 32 : byte) }
-        endLine()
-    }
+    package mutating func error(_ text: consuming String) { text.withUTF8 { append($0, after: UInt8(ascii: "-")) } }
 
     package mutating func integer(_ value: some FixedWidthInteger) { integer(Int64(value)) }
     // A concrete overload, because the generic one is not specialized across modules.
@@ -81,49 +73,31 @@ package struct RESPWriter: Sendable {
     package mutating func bulk(_ content: ArraySlice<UInt8>) { content.withUnsafeBufferPointer { bulk($0) } }
 
     package mutating func bulk(_ content: UnsafeBufferPointer<UInt8>) {
-        // One append instead of three.
-        guard content.count > RESPWriter.shortBulkMax else {
-            return shortBulk { text, end in
-                _ = UnsafeMutableBufferPointer(rebasing: text[(end - content.count)...]).initialize(
-                    fromContentsOf: content
-                )
-                return end - content.count
-            }
-        }
         guard admits(content.count) else { return }
-        // Otherwise the end of the line would not fit behind a large value, which would be copied again.
-        let needed = bytes.count + content.count + 32
-        if needed > bytes.capacity { bytes.reserveCapacity(max(needed, min(2 * bytes.capacity, limit))) }
-        line(UInt8(ascii: "$"), Int64(content.count))
-        bytes.append(contentsOf: content)
-        endLine()
+        let most = content.count &+ RESPWriter.lineMax &+ 2
+        buffer.reserve(most, doublingUpTo: limit)
+        buffer.append(atMost: most) { fields in
+            fields.write(UInt8(ascii: "$"))
+            fields.writeDecimal(UInt64(truncatingIfNeeded: content.count))
+            fields.endLine()
+            fields.writeRaw(UnsafeRawBufferPointer(content))
+            fields.endLine()
+        }
     }
 
-    package mutating func bulk(_ text: String) {
-        guard admits(text.utf8.count) else { return }
-        line(UInt8(ascii: "$"), Int64(text.utf8.count))
-        bytes.append(contentsOf: text.utf8)
-        endLine()
-    }
+    package mutating func bulk(_ text: consuming String) { text.withUTF8 { bulk($0) } }
 
     /// Writes an integer as a bulk string.
     package mutating func bulk(_ value: Int64) {
         shortBulk { text, end in Decimal.write(value, before: end, in: text) }
     }
 
-    private static let shortBulkMax = 496
-
-    /// Writes a bulk string of at most `shortBulkMax` bytes, from back to front. `content` writes the text so that it
-    /// ends before `end`, and returns where it begins.
+    /// Writes a bulk string of at most 64 bytes, from back to front. `content` writes the text so that it ends before
+    /// `end`, and returns where it begins.
+    @inline(__always)
     package mutating func shortBulk(_ content: (_ text: UnsafeMutableBufferPointer<UInt8>, _ end: Int) -> Int) {
-        withUnsafeTemporaryAllocation(of: UInt8.self, capacity: RESPWriter.shortBulkMax + 16) { text in
-            let end = RESPWriter.endLine(text, text.count)
-            var start = content(text, end)
-            guard admits(end - start) else { return }
-            let length = UInt64(end - start)
-            start = Decimal.write(length, before: RESPWriter.endLine(text, start), in: text) - 1
-            text[start] = UInt8(ascii: "$")
-            bytes.append(contentsOf: UnsafeBufferPointer(rebasing: text[start...]))
+        withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 64) { text in
+            bulk(UnsafeBufferPointer(rebasing: text[content(text, 64)...]))
         }
     }
 
@@ -135,8 +109,8 @@ package struct RESPWriter: Sendable {
             return
         }
         line(UInt8(ascii: "="), Int64(text.utf8.count + 4))
-        bytes.append(contentsOf: "txt:".utf8)
-        bytes.append(contentsOf: text.utf8)
+        raw("txt:")
+        buffer.append([UInt8](text.utf8))
         endLine()
     }
 
@@ -145,18 +119,15 @@ package struct RESPWriter: Sendable {
         guard isRESP3 else { return bulk(content) }
         guard admits(content.count) else { return }
         line(UInt8(ascii: "="), Int64(content.count + 4))
-        for index in 0..<3 { bytes.append(index < format.count ? format[index] : 32) }
-        bytes.append(UInt8(ascii: ":"))
-        bytes.append(contentsOf: content)
+        for index in 0..<3 { buffer.append(index < format.count ? format[index] : 32) }
+        raw(":")
+        buffer.append(UnsafeRawBufferPointer(content))
         endLine()
     }
 
     /// Writes a line of any type: a simple string, an error or a big number. Line ends within the text become spaces.
     package mutating func line(_ kind: UInt8, _ text: UnsafeBufferPointer<UInt8>) {
-        guard admits(text.count) else { return }
-        bytes.append(kind)
-        for byte in text { bytes.append(byte == 13 || byte == 10 ? 32 : byte) }
-        endLine()
+        if admits(text.count) { append(text, after: kind) }
     }
 
     /// Writes a null: `_` in RESP3, a null bulk string in RESP2.
@@ -211,9 +182,7 @@ package struct RESPWriter: Sendable {
             return true
         }
         withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 24) { text in
-            let start = write(text, RESPWriter.endLine(text, 24)) - 1
-            text[start] = UInt8(ascii: ",")
-            bytes.append(contentsOf: UnsafeBufferPointer(rebasing: text[start...]))
+            append(UnsafeBufferPointer(rebasing: text[write(text, 24)...]), after: UInt8(ascii: ","))
         }
         return true
     }
@@ -230,14 +199,8 @@ package struct RESPWriter: Sendable {
     }
 
     /// Writes a double that is already formatted.
-    package mutating func double(text: String) {
-        if isRESP3 {
-            bytes.append(UInt8(ascii: ","))
-            bytes.append(contentsOf: text.utf8)
-            endLine()
-        } else {
-            bulk(text)
-        }
+    package mutating func double(text: consuming String) {
+        text.withUTF8 { if isRESP3 { append($0, after: UInt8(ascii: ",")) } else { bulk($0) } }
     }
 
     // MARK: Headers of aggregates, whose elements follow
@@ -258,37 +221,50 @@ package struct RESPWriter: Sendable {
     }
 
     /// Writes the header of an array whose length is only known after its elements. The elements begin at `mark`.
-    package mutating func insertArray(_ count: Int, at mark: Int) { insert(UInt8(ascii: "*"), count, at: mark) }
-
-    private mutating func insert(_ kind: UInt8, _ count: Int, at mark: Int) {
-        var header = RESPWriter(version: version)
-        header.line(kind, Int64(count))
-        bytes.insert(contentsOf: header.bytes, at: mark)
+    package mutating func insertArray(_ count: Int, at mark: Int) {
+        var header = ByteWriter()
+        header.writeLiteral("*")
+        header.writeDecimal(UInt64(count))
+        header.writeLiteral("\r\n")
+        header.withUnsafeBytes { buffer.replace(mark..<mark, with: $0) }
     }
 
     /// Appends bytes that are already encoded.
-    package mutating func raw(_ text: StaticString) { text.withUTF8Buffer { bytes.append(contentsOf: $0) } }
-    package mutating func raw(_ content: [UInt8]) { if admits(content.count) { bytes.append(contentsOf: content) } }
-    package mutating func raw(_ content: ArraySlice<UInt8>) {
-        if admits(content.count) { bytes.append(contentsOf: content) }
+    @inline(__always) package mutating func raw(_ text: StaticString) {
+        buffer.append(UnsafeRawBufferPointer(start: text.utf8Start, count: text.utf8CodeUnitCount))
+    }
+    package mutating func raw(_ content: [UInt8]) { content.withUnsafeBytes { raw($0) } }
+    package mutating func raw(_ content: ArraySlice<UInt8>) { content.withUnsafeBytes { raw($0) } }
+    package mutating func raw(_ content: UnsafeRawBufferPointer) { if admits(content.count) { buffer.append(content) } }
+
+    // MARK: Lines
+
+    /// The longest line with a number.
+    private static var lineMax: Int { Decimal.digitsMax + 4 }
+
+    private mutating func line(_ kind: UInt8, _ value: Int64) {
+        buffer.append(atMost: RESPWriter.lineMax) { fields in
+            fields.write(kind)
+            if value < 0 { fields.write(UInt8(ascii: "-")) }
+            fields.writeDecimal(value.magnitude)
+            fields.endLine()
+        }
     }
 
-    /// Appends the line in one piece, because every mutation of the array has a fixed cost.
-    private mutating func line(_ kind: UInt8, _ value: Int64) {
-        withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 24) { text in
-            let start = Decimal.write(value, before: RESPWriter.endLine(text, 24), in: text) - 1
-            text[start] = kind
-            bytes.append(contentsOf: UnsafeBufferPointer(rebasing: text[start...]))
+    private mutating func append(_ line: UnsafeBufferPointer<UInt8>, after kind: UInt8) {
+        buffer.append(atMost: line.count + 3) { fields in
+            fields.write(kind)
+            for byte in line { fields.write(byte == 13 || byte == 10 ? 32 : byte) }
+            fields.endLine()
         }
     }
 
     private mutating func endLine() { raw("\r\n") }
+}
 
-    /// Writes the end of a line before `end`, and returns where it begins.
-    @inline(__always)
-    private static func endLine(_ text: UnsafeMutableBufferPointer<UInt8>, _ end: Int) -> Int {
-        text[end - 2] = 13
-        text[end - 1] = 10
-        return end - 2
+extension StagedFields {
+    @inline(__always) fileprivate mutating func endLine() {
+        write(13 as UInt8)
+        write(10 as UInt8)
     }
 }

@@ -618,23 +618,27 @@ extension Broker: RESPBroker {
     package var keyPartitions: Int { settings.keyPartitions }
     package var replyMemory: ReplyMemory { context.replyMemory }
 
-    package func execute(_ token: RequestToken, keyPartition: Int, batch: [UInt8], isReadOnly: Bool) {
+    package func execute(_ token: RequestToken, keyPartition: Int, batch: ArraySlice<UInt8>, isReadOnly: Bool) {
         keys.execute(token, keyPartition: keyPartition, batch: batch, isReadOnly: isReadOnly)
     }
 
-    package func read(keyPartition: Int, batch: [UInt8]) -> KeyOutcome? {
-        keys.read(keyPartition: keyPartition, batch: batch)
-    }
-
-    package func readNearby(_ token: RequestToken, keyPartition: Int, batch: [UInt8]) {
+    package func readNearby(_ token: RequestToken, keyPartition: Int, batch: ArraySlice<UInt8>) {
         keys.readNearby(token, keyPartition: keyPartition, batch: batch)
     }
 
-    package func readNearby(keyPartition: Int, batch: [UInt8]) -> KeyOutcome? {
-        keys.readNearby(keyPartition: keyPartition, batch: batch)
+    package func read(
+        keyPartition: Int,
+        batch: UnsafeRawBufferPointer,
+        isNearby: Bool,
+        into replies: inout OutputBuffer
+    )
+        -> Bool
+    {
+        guard isNearby else { return keys.read(keyPartition: keyPartition, batch: batch, into: &replies) }
+        return keys.readNearby(keyPartition: keyPartition, batch: batch, into: &replies)
     }
 
-    package func write(keyPartition: Int, batch: [UInt8]) -> KeyOutcome? {
+    package func write(keyPartition: Int, batch: ArraySlice<UInt8>) -> KeyOutcome? {
         keys.write(keyPartition: keyPartition, batch: batch)
     }
 

@@ -28,15 +28,15 @@ package protocol RESPBroker: AnyObject {
     /// Runs an encoded `KeyBatch`. Answered by `.keys`. A read-only batch (`commands` without writes, or `versions`)
     /// does not go through the log. Batches of one session that go through the log are executed in the order of these
     /// calls.
-    func execute(_ token: RequestToken, keyPartition: Int, batch: [UInt8], isReadOnly: Bool)
-    /// Returns the outcome of a read-only batch if it is available immediately. Nil means that the batch needs
-    /// `execute`.
-    func read(keyPartition: Int, batch: [UInt8]) -> KeyOutcome?
-    /// The same for a batch that writes.
-    func write(keyPartition: Int, batch: [UInt8]) -> KeyOutcome?
-    /// Like `execute` and `read`, for plain reads that this node's replica may answer (`keys.replica_read_lag`).
-    func readNearby(_ token: RequestToken, keyPartition: Int, batch: [UInt8])
-    func readNearby(keyPartition: Int, batch: [UInt8]) -> KeyOutcome?
+    func execute(_ token: RequestToken, keyPartition: Int, batch: ArraySlice<UInt8>, isReadOnly: Bool)
+    /// Like `execute`, for plain reads that this node's replica may answer (`keys.replica_read_lag`).
+    func readNearby(_ token: RequestToken, keyPartition: Int, batch: ArraySlice<UInt8>)
+    /// Writes the replies to a read-only batch into an empty buffer, if they are available immediately. False means
+    /// that the batch needs `execute`, or with `isNearby`, `readNearby`.
+    func read(keyPartition: Int, batch: UnsafeRawBufferPointer, isNearby: Bool, into replies: inout OutputBuffer)
+        -> Bool
+    /// Returns the outcome of a batch that writes, if it is available immediately. Nil means that it needs `execute`.
+    func write(keyPartition: Int, batch: ArraySlice<UInt8>) -> KeyOutcome?
     /// True if a call has left work for the end of the turn.
     var hasWork: Bool { get }
     /// Returns a ticket for a batch whose last command may block. `.served(ticket:)` delivers the reply to a blocked

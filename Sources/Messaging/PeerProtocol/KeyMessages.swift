@@ -106,6 +106,41 @@ package struct KeysChanged: Equatable, Sendable {
     }
 }
 
+/// A run of committed entries that the owner has applied quickly, with the shortcuts that a follower may take in them.
+/// Since feature level 7.
+package struct KeyShortcuts: Equatable, Sendable {
+    package var partition: PartitionID
+    /// Empty if the message only ends the followers' wait.
+    package var entries: Range<LogIndex>
+    /// The term of the last entry.
+    package var term: Term
+    /// The work of the entries, in visits of elements. It says how long a replay would take.
+    package var effort: UInt64
+    /// False if the next entry will be in no run, so that the followers need not wait for one.
+    package var isContinued: Bool
+    /// See `ShortcutRecorder`.
+    package var bytes: [UInt8]
+
+    package init(
+        partition: PartitionID,
+        entries: Range<LogIndex>,
+        term: Term,
+        effort: UInt64,
+        isContinued: Bool,
+        bytes: [UInt8]
+    ) {
+        (self.partition, self.entries, self.term) = (partition, entries, term)
+        (self.effort, self.isContinued, self.bytes) = (effort, isContinued, bytes)
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.write(partition)
+        for number in [entries.lowerBound, UInt64(entries.count), term, effort] { writer.writeVarint(number) }
+        writer.write(UInt8(isContinued ? 1 : 0))
+        writer.writeBytes(bytes)
+    }
+}
+
 extension KeyResults {
     func encode(into writer: inout ByteWriter) {
         writer.write(partition)
@@ -210,6 +245,19 @@ extension PeerDecoder {
             replies.append(KeyServed.Reply(ticket: ticket, bytes: try reader.readBytes(limit: .max, "reply")))
         }
         return KeyServed(partition: partition, relay: relay, replies: replies)
+    }
+
+    mutating func keyShortcuts() throws(DecodeError) -> KeyShortcuts {
+        let partition = try partition()
+        let first = LogIndex(try reader.readCount(limit: 1 << 62, "first entry"))
+        return KeyShortcuts(
+            partition: partition,
+            entries: first..<first + LogIndex(try reader.readCount(limit: PeerLimits.elements, "entries")),
+            term: try reader.readVarint(),
+            effort: try reader.readVarint(),
+            isContinued: try flag("continuation"),
+            bytes: try reader.readBytes(limit: reader.remaining, "shortcuts")
+        )
     }
 
     mutating func keysChanged() throws(DecodeError) -> KeysChanged {

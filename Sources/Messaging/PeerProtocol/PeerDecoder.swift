@@ -101,6 +101,7 @@ struct PeerDecoder {
         case .recordsQuery: return .recordsQuery(token: try reader.readVarint())
         case .recordsReply: return .recordsReply(token: try reader.readVarint(), revision: try reader.readVarint())
         case .keysChanged: return .keysChanged(try keysChanged())
+        case .keyShortcuts: return .keyShortcuts(try keyShortcuts())
         case .subscribers:
             let partition = try partition()
             let token = try reader.readVarint()

@@ -69,6 +69,7 @@ extension PeerMessage {
         case .recordsQuery: .recordsQuery
         case .recordsReply: .recordsReply
         case .keysChanged: .keysChanged
+        case .keyShortcuts: .keyShortcuts
         case .subscribers: .subscribers
         case .patterns: .patterns
         case .patternChanges(_, _, let changes): changes.hasPrefixes ? .prefixChanges : .patternChanges
@@ -197,6 +198,7 @@ extension PeerMessage {
         case .recordsQuery(let token): writer.writeVarint(token)
         case .recordsReply(let token, let revision): writer.writeVarints(token, revision)
         case .keysChanged(let changed): changed.encode(into: &writer)
+        case .keyShortcuts(let run): run.encode(into: &writer)
         case .subscribers(let partition, let token, let counts):
             writer.write(partition)
             writer.writeVarint(token)

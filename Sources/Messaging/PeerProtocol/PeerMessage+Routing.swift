@@ -74,6 +74,7 @@ extension PeerMessage: LinkMessage {
         case .keyServed(let served): served.partition
         case .trackKeys(let partition, _): partition
         case .keysChanged(let changed): changed.partition
+        case .keyShortcuts(let run): run.partition
         case .subscribers(let partition, _, _): partition
         case .patterns(let partition, _, _): partition
         case .patternChanges(let partition, _, _): partition

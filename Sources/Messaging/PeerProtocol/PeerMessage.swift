@@ -94,6 +94,8 @@ package enum PeerMessage: Equatable, Sendable {
     case trackKeys(PartitionID, isOn: Bool)
     /// Changed keys, from the owner to the nodes whose clients cache keys.
     case keysChanged(KeysChanged)
+    /// From the owner of keys to its followers.
+    case keyShortcuts(KeyShortcuts)
     /// Between a partition's owner and a relay.
     case signal(PartitionID, RelaySignal)
     /// Asks for the revision of the cluster's records that the receiver has applied.

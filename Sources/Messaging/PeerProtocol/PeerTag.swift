@@ -71,6 +71,7 @@ enum PeerTag: UInt8 {
     case prefixChanges = 143
     case marked = 144
     case prefixesMissed = 145
+    case keyShortcuts = 146
 
     /// Whether the decoded message keeps slices of the frame's bytes.
     var keepsSlices: Bool {
@@ -85,7 +86,7 @@ enum PeerTag: UInt8 {
             .controlRequest, .controlReply, .standing, .loads, .adminRequest, .adminReply, .pulse, .trackKeys,
             .keysChanged, .copies, .replaying, .digestRequest, .digest, .outvoted, .settings, .patternChanges,
             .presence, .quotaUsage, .emulation, .overloaded, .quiesce, .wake, .signal, .recordsQuery, .recordsReply,
-            .wanted, .prefixChanges, .marked, .prefixesMissed:
+            .wanted, .prefixChanges, .marked, .prefixesMissed, .keyShortcuts:
             false
         }
     }

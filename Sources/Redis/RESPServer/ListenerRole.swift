@@ -40,9 +40,11 @@ struct ListenerRole {
     // MARK: Commands
 
     /// Returns true if the command exists on this listener.
+    func shows(_ row: Int) -> Bool { shows(shard.registry.rows[row].traits) }
+
     @inline(__always)
-    func shows(_ row: Int) -> Bool {
-        shard.registry.rows[row].traits.contains(kind == .sentinel ? .onSentinel : .offSentinel)
+    func shows(_ traits: CommandRegistry.Traits) -> Bool {
+        traits.contains(kind == .sentinel ? .onSentinel : .offSentinel)
     }
 
     /// True if clients must not write here. Scripts run, but the writes in them are refused.
@@ -52,7 +54,7 @@ struct ListenerRole {
     func refusal(of command: ParsedCommand) -> String? {
         let row = shard.registry.rows[command.row]
         if isReadOnly, row.flags.contains(.write) { return ListenerRole.readOnly }
-        guard row.traits.contains(.leveled) else { return nil }
+        guard row.traits.contains(.leveled), row.level > shard.broker.featureLevel else { return nil }
         return shard.registry.commands[command.row].refusal(command.arguments, clusterLevel: shard.broker.featureLevel)
     }
 

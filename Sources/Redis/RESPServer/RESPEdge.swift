@@ -32,7 +32,11 @@ package final class RESPEdge: @unchecked Sendable {
     /// The blocked commands of the clients that the last change of users has closed.
     private(set) var ticketsOfRemovedUsers: [KeyTicket] = []
     /// The arguments that pass the channels' message size limits to a script. Empty if there are no limits.
-    private(set) var scriptLimits: [[UInt8]]
+    private(set) var scriptLimits: (arguments: [[UInt8]], encoded: EncodedArguments)
+    /// For each row of the registry, the last call that was only the name.
+    private var bareCalls: [[[UInt8]]]
+    /// The memory in which reads that are answered at once get their replies.
+    var replies = OutputBuffer()
 
     private(set) var now: Instant
     private(set) var wall: Timestamp
@@ -104,7 +108,8 @@ package final class RESPEdge: @unchecked Sendable {
         budget = FlightBudget(settings, shards: 1)
         unread = UnreadReplies(broker.replyMemory)
         users = node.users
-        scriptLimits = settings.messageLimits.ofChannels(settings.channelNames)?.arguments ?? []
+        scriptLimits = RESPEdge.scriptLimits(of: settings)
+        bareCalls = Array(repeating: [], count: registry.commands.count)
         now = loop.now
         wall = loop.wall
         metrics.commands = Array(repeating: RESPMetrics.CommandCount(), count: registry.commands.count)
@@ -115,7 +120,23 @@ package final class RESPEdge: @unchecked Sendable {
 
     func adoptMessageLimits() {
         settings.messageLimits = node.settings.messageLimits
-        scriptLimits = settings.messageLimits.ofChannels(settings.channelNames)?.arguments ?? []
+        scriptLimits = RESPEdge.scriptLimits(of: settings)
+    }
+
+    private static func scriptLimits(of settings: RESPSettings) -> ([[UInt8]], EncodedArguments) {
+        let arguments = settings.messageLimits.ofChannels(settings.channelNames)?.arguments ?? []
+        return (arguments, EncodedArguments(arguments))
+    }
+
+    /// Returns the arguments of a command that is only a name, such as MULTI, without allocating them each time.
+    func bareArguments(of command: ParsedCommand) -> [[UInt8]] {
+        let (name, known) = (command[0], bareCalls[command.row])
+        // The row is the same, so the names can differ only in their case.
+        if let last = known.first, last.withUnsafeBytes({ name.count <= 8 && $0.firstWord == name.firstWord }) {
+            return known
+        }
+        bareCalls[command.row] = command.arguments
+        return bareCalls[command.row]
     }
 
     /// Called when all edges of the node exist.

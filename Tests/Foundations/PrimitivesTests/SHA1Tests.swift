@@ -20,13 +20,13 @@ import Testing
     func digests(_ count: Int, _ expected: String) throws {
         let digest = SHA1((0..<count).map { UInt8(truncatingIfNeeded: $0 * 7 + count) })
         #expect(String(decoding: digest.hexadecimal, as: UTF8.self) == expected)
-        #expect(SHA1(hexadecimal: Array(expected.uppercased().utf8)) == digest)
+        #expect(Array(expected.uppercased().utf8).withUnsafeBytes(SHA1.init(hexadecimal:)) == digest)
     }
 
     @Test("only 40 hexadecimal digits are a digest")
     func text() {
-        #expect(SHA1(hexadecimal: Array(repeating: 48, count: 39)) == nil)
-        #expect(SHA1(hexadecimal: Array(repeating: 48, count: 41)) == nil)
-        #expect(SHA1(hexadecimal: Array(repeating: 71, count: 40)) == nil)
+        #expect([UInt8](repeating: 48, count: 39).withUnsafeBytes(SHA1.init(hexadecimal:)) == nil)
+        #expect([UInt8](repeating: 48, count: 41).withUnsafeBytes(SHA1.init(hexadecimal:)) == nil)
+        #expect([UInt8](repeating: 71, count: 40).withUnsafeBytes(SHA1.init(hexadecimal:)) == nil)
     }
 }

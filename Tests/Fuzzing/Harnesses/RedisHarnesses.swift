@@ -127,9 +127,17 @@ extension Harness {
         let (script, interpreter) = (try LuaScript(input), LuaInterpreter(luaEnvironment))
         // With so little memory, garbage is collected often.
         let limits = LuaLimits(instructions: 50_000, bytes: 256 << 10, depth: 1000)
+        let strings = UnsafeMutableBufferPointer<UnsafeBufferPointer<UInt8>>.allocate(capacity: 3)
+        defer { strings.deallocate() }
+        _ = strings.initialize(from: (["k", "1", "a"] as [StaticString]).map { .init(start: $0.utf8Start, count: 1) })
         func outcome() -> (String?, Int) {
             do throws(LuaError) {
-                let value = try interpreter.run(script, keys: [[107]], arguments: [[49], [97]], limits: limits)
+                let value = try interpreter.run(
+                    script,
+                    keys: .init(rebasing: strings[..<1]),
+                    arguments: .init(rebasing: strings[1...]),
+                    limits: limits
+                )
                 return (value.string?.text ?? value.number?.description, interpreter.usedInstructions)
             } catch {
                 return (error.text, interpreter.usedInstructions)

@@ -87,7 +87,7 @@ final class MiniClient {
         let token = token()
         var batch = KeyBatch(kind: .commands)
         batch.items = [.command(database: 0, arguments: line.split(separator: " ").map { Array($0.utf8) })]
-        cluster.broker(number).readNearby(token, keyPartition: 0, batch: batch.encoded())
+        cluster.broker(number).readNearby(token, keyPartition: 0, batch: batch.encoded()[...])
         return token.command
     }
 

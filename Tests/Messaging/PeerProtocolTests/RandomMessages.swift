@@ -6,7 +6,7 @@ import Rooms
 
 /// Random peer messages of every case, for round trips and as seeds of the fuzzers.
 struct RandomMessages {
-    static let cases = 71
+    static let cases = 72
     static let raftCases = 14
     var random: Xoshiro256
 
@@ -126,6 +126,18 @@ struct RandomMessages {
         case 64: return .inquiry(partition(), token: number(), room())
         case 65: return .wanted(partition(), token: number())
         case 66: return .marked(partition(), UserKey(rawValue: number()), summary())
+        case 71:
+            let first = random.below(1 << 40)
+            return .keyShortcuts(
+                KeyShortcuts(
+                    partition: partition(),
+                    entries: first..<first + random.below(17),
+                    term: number(),
+                    effort: number(),
+                    isContinued: flip(),
+                    bytes: bytes(100)
+                )
+            )
         case 67: return .prefixesMissed(partition())
         case 68:
             let counts = list(9) { PatternCount(pattern: Glob($0.bytes(20)), count: 1, isPrefix: $0.flip()) }

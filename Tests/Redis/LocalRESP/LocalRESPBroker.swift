@@ -151,7 +151,8 @@ package final class LocalRESPBroker: RESPBroker, @unchecked Sendable {
             ?? .unknown
     }
 
-    package func execute(_ token: RequestToken, keyPartition: Int, batch: [UInt8], isReadOnly: Bool) {
+    package func execute(_ token: RequestToken, keyPartition: Int, batch slice: ArraySlice<UInt8>, isReadOnly: Bool) {
+        let batch = Array(slice)
         if let failure { return answer(.keys(token, .failure(failure))) }
         guard isReadOnly else {
             author = token
@@ -185,25 +186,29 @@ package final class LocalRESPBroker: RESPBroker, @unchecked Sendable {
 
     /// Reads synchronously, like the real broker when this node has the only replica. Disabled with several partitions,
     /// so that both paths are tested.
-    package func read(keyPartition: Int, batch: [UInt8]) -> KeyOutcome? {
-        guard keyPartitions == 1, failure == nil, !isHolding else { return nil }
-        return batch.withUnsafeBytes { try? partitions[keyPartition].read($0, from: relay, now: WallClock.now()) }
+    package func read(
+        keyPartition: Int,
+        batch: UnsafeRawBufferPointer,
+        isNearby: Bool,
+        into replies: inout OutputBuffer
+    ) -> Bool {
+        guard keyPartitions == 1, failure == nil, !isHolding,
+            case .replied(let bytes)? = try? partitions[keyPartition].read(batch, from: relay, now: WallClock.now())
+        else { return false }
+        replies.append(bytes)
+        return true
     }
 
-    package func readNearby(_ token: RequestToken, keyPartition: Int, batch: [UInt8]) {
+    package func readNearby(_ token: RequestToken, keyPartition: Int, batch: ArraySlice<UInt8>) {
         execute(token, keyPartition: keyPartition, batch: batch, isReadOnly: true)
     }
 
-    package func readNearby(keyPartition: Int, batch: [UInt8]) -> KeyOutcome? {
-        read(keyPartition: keyPartition, batch: batch)
-    }
-
     /// The same for batches that write.
-    package func write(keyPartition: Int, batch: [UInt8]) -> KeyOutcome? {
+    package func write(keyPartition: Int, batch: ArraySlice<UInt8>) -> KeyOutcome? {
         guard keyPartitions == 1, failure == nil, !isHolding, directives.isEmpty, !partitions[0].gathersChanges else {
             return nil
         }
-        return applyBatch(keyPartition, batch)
+        return applyBatch(keyPartition, Array(batch))
     }
 
     package var hasWork: Bool { !directives.isEmpty }

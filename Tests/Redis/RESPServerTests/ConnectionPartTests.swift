@@ -59,18 +59,19 @@ import Testing
 
     @Test("A transaction is refused if a long command has not arrived, even if a later one does")
     func longCommands() {
-        let long = Transaction.Queued(row: 0, arguments: [], isKeys: true, run: [])
+        let long = TransactionQueue.Substitute(arguments: [])
         var transaction = Transaction()
         transaction.refuse()
         transaction.open()
         transaction.beginLongCommand()
-        transaction.add(long)
+        transaction.addLong(0, [], long)
         #expect(!transaction.isRefused)
         transaction.beginLongCommand()
         transaction.beginLongCommand()
-        transaction.add(long)
-        let ended = transaction.take()
-        #expect(ended.isRefused && ended.queue.count == 2 && !transaction.isOpen && !transaction.isRefused)
+        transaction.addLong(0, [], long)
+        #expect(transaction.isRefused && transaction.queue.count == 2)
+        transaction.end()
+        #expect(!transaction.isOpen && !transaction.isRefused)
     }
 
     @Test("A client is slow after some time above the soft limit; replies only count once it stops reading")

@@ -29,7 +29,10 @@ private struct Driver {
     /// Offers a command of one word, which writes unless it begins with "get". Returns false if it is held back.
     mutating func offer(_ name: String, partition: Int = 0, ticket: UInt64 = 0) -> Bool {
         Array(name.utf8).withUnsafeBytes { input in
-            let command = ParsedCommand(row: 7, input: input, ranges: [0..<input.count])
+            let ranges = UnsafeMutableBufferPointer<Range<Int>>.allocate(capacity: 1)
+            defer { ranges.deallocate() }
+            ranges.initialize(repeating: 0..<input.count)
+            let command = ParsedCommand(row: 7, input: input, ranges: UnsafeBufferPointer(ranges))
             guard pipeline.takesCommands, pipeline.admitKeys() else { return holdBack() }
             if ticket != 0 || partition != pipeline.partition, !offerAlone() { return false }
             if pipeline.isGathering, pipeline.isBatchFull(for: command, budget) {
@@ -37,7 +40,7 @@ private struct Driver {
                 guard pipeline.admitBatch() else { return holdBack() }
             }
             if !pipeline.isGathering {
-                pipeline.beginBatch(partition: partition, ticket: ticket, isRESP3: false, capacity: 0)
+                pipeline.beginBatch(partition: partition, KeyBatch.Head(isRESP3: false, ticket: ticket), capacity: 0)
             }
             pipeline.gather(command, database: 0, writes: !name.hasPrefix("get"))
             return true
@@ -92,9 +95,7 @@ private struct Driver {
         var actions: [String] = []
         while let outcome = pipeline.nextOutcome(&budget) {
             switch outcome {
-            case .reply(let batch, _):
-                actions += Driver.names(batch)
-                pipeline.recycle(batch)
+            case .reply(let batch, _): actions += Driver.names(batch)
             case .refuse(let batch, _): actions += Driver.names(batch).map { "refuse " + $0 }
             case .transaction: return actions + ["transaction"]
             case .block: return actions + ["block"]
@@ -198,7 +199,7 @@ private struct Driver {
         for (outcome, action) in [(KeyOutcome.replied([]), "transaction"), (.unknown, "close")] {
             var driver = Driver()
             driver.receive("get")
-            driver.pipeline.awaitTransaction([])
+            driver.pipeline.awaitTransaction(TransactionQueue())
             #expect(!driver.pipeline.takesCommands)
             #expect(driver.pipeline.query == nil)
             #expect(driver.answer(1, .success(outcome)) == [action])

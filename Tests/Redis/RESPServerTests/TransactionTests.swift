@@ -22,6 +22,19 @@ struct TransactionTests {
         await server.stop()
     }
 
+    @Test("A transaction that was sent at once gets all its replies at once")
+    func oneWrite() async throws {
+        let server = try await LocalRESPServer.start()
+        let (client, other) = (try RESPClient(server), try RESPClient(server))
+        try await server.onLoop { broker, _ in broker.isHolding = true }
+        client.raw(RESPClient.encoded(commands: [["MULTI"], ["INCR", "a"], ["EXEC"]]))
+        for _ in 0..<3 { #expect(other("PING") == "PONG") }
+        #expect(client.isSilent)
+        try await server.onLoop { broker, _ in broker.release() }
+        #expect([client.reply(), client.reply(), client.reply()] == ["OK", "QUEUED", "[:1]"])
+        await server.stop()
+    }
+
     @Test("A queued command is counted once")
     func counted() async throws {
         let server = try await LocalRESPServer.start()

@@ -75,7 +75,7 @@ final class ModelRedis {
         let version = isWrite ? version(of: key) : 0
         let former = keys.watchVersion(0, key)
         var writer = RESPWriter(version: 3)
-        keys.execute(Call(words), &writer)
+        keys.execute(StoredCall(words), &writer)
         if isWrite, keys.watchVersion(0, key) != former { watched[key] = isUnnoticed ? version : nil }
         var parser = RESPReplyParser()
         var position = 0

@@ -43,7 +43,7 @@ struct KeyspaceSession {
             writer.error("ERR wrong number of arguments for '\(command.name)' command")
             return writer.bytes
         }
-        let call = Call(words, database: database, waiter: client.map { WaiterID(relay: 1, session: $0) })
+        let call = StoredCall(words, database: database, waiter: client.map { WaiterID(relay: 1, session: $0) })
         keys.execute(call, &writer)
         keys.serveWaiters()
         return writer.bytes

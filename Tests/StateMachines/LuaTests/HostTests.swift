@@ -31,8 +31,8 @@ import Testing
     private func run(_ text: String, _ keys: [String] = [], _ arguments: [String] = []) throws -> LuaValue {
         try interpreter.run(
             LuaScript(Array(text.utf8)),
-            keys: keys.map { Array($0.utf8) }[...],
-            arguments: arguments.map { Array($0.utf8) }[...]
+            keys: keys.map { Array($0.utf8) },
+            arguments: arguments.map { Array($0.utf8) }
         )
     }
 
@@ -128,7 +128,7 @@ import Testing
     @Test("a function that a run has left is called in the same run")
     func functions() throws {
         let function = try run("local n = 10 return function(keys, args) n = n + 1 return n .. keys[1] .. #args end")
-        let keys = [Array("k".utf8)][...]
+        let keys = [Array("k".utf8)]
         #expect(try interpreter.call(function, keys: keys, arguments: []).string?.text == "11k0")
         #expect(try interpreter.call(function, keys: keys, arguments: keys).string?.text == "12k1")
     }

@@ -53,7 +53,7 @@ import Testing
 
         private func execute(_ words: [[UInt8]], in database: Int) -> RESPValue {
             var (reply, parser, position) = (RESPWriter(version: 2), RESPReplyParser(), 0)
-            keys.execute(Call(words, database: database), &reply)
+            keys.execute(StoredCall(words, database: database), &reply)
             return reply.bytes.withUnsafeBytes { try? parser.next($0, from: &position) } ?? .null
         }
     }

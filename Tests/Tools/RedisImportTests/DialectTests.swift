@@ -45,7 +45,7 @@ import Testing
     @discardableResult
     private func run(_ words: [[UInt8]], _ keys: inout Keyspace) -> String {
         var reply = RESPWriter(version: 2)
-        keys.execute(Call(words, database: 0), &reply)
+        keys.execute(StoredCall(words, database: 0), &reply)
         return String(decoding: reply.bytes, as: UTF8.self).split(separator: "\r\n")
             .filter { !"*$".contains($0.first ?? "x") }.joined(separator: " ")
     }
@@ -191,7 +191,7 @@ import Testing
         var (keys, reply) = (keyspace(level: 7), RESPWriter(version: 2))
         run(words("XADD k 1-1 f") + [Array(repeating: 120, count: count)] + words("g y"), &keys)
         run(words("XADD k 2-1 f z"), &keys)
-        keys.execute(Call(words("DUMP k"), database: 0), &reply)
+        keys.execute(StoredCall(words("DUMP k"), database: 0), &reply)
         let dump = Array(reply.bytes.drop { $0 != 10 }.dropFirst().dropLast(2))
         let short = try #require(RedisDump.withShortBackLengths(dump))
         #expect(dump.count - short.count == count - 16377)

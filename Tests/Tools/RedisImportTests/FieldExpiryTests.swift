@@ -18,7 +18,7 @@ import Testing
         @discardableResult
         mutating func callAsFunction(_ words: [[UInt8]]) -> String {
             var reply = RESPWriter(version: 2)
-            keys.execute(Call(words, database: database), &reply)
+            keys.execute(StoredCall(words, database: database), &reply)
             return String(decoding: reply.bytes, as: UTF8.self).split(separator: "\r\n")
                 .filter { !"*$".contains($0.first ?? "x") }.joined(separator: " ")
         }
@@ -56,7 +56,7 @@ import Testing
                 return .simple("OK")
             default:
                 var reply = RESPWriter(version: 2)
-                target.keys.execute(Call(words, database: target.database), &reply)
+                target.keys.execute(StoredCall(words, database: target.database), &reply)
                 var parser = RESPReplyParser()
                 var position = 0
                 let value = reply.bytes.withUnsafeBytes { try? parser.next($0, from: &position) }

@@ -19,6 +19,8 @@ struct ApplyQueue: Sendable {
     private let defersOnFollowers: Bool
     /// A follower does not defer applying the entries up to here.
     private var urgentThrough: LogIndex
+    /// See `RaftNode.expectRun`.
+    var run: ClosedRange<LogIndex>?
     private var postponement = Postponement.none
     /// A restored snapshot that was not handed out yet.
     private var snapshot: SnapshotDescriptor?
@@ -38,26 +40,37 @@ struct ApplyQueue: Sendable {
 
     var hasSnapshot: Bool { if case .some = snapshot { true } else { false } }
 
+    /// The last entry that may be handed out now.
+    @inline(__always)
+    private func end(in log: RaftLog, role: Role) -> LogIndex {
+        guard defersOnFollowers, role == .follower else { return log.appliableEnd }
+        guard let run, log.applying < run.upperBound else {
+            let mayWait = log.applying >= urgentThrough && log.appliableEnd - log.applying < Self.followerBatch
+            return mayWait ? log.applying : log.appliableEnd
+        }
+        if log.applying + 1 < run.lowerBound { return min(log.appliableEnd, run.lowerBound - 1) }
+        return log.appliableEnd >= run.upperBound ? run.upperBound : log.applying
+    }
+
     /// Whether `takeEntries` would hand out entries, or request them from disk.
     @inline(__always)
     func hasEntries(in log: RaftLog, role: Role) -> Bool {
-        guard log.applied == log.applying, log.applying < log.appliableEnd, !hasSnapshot, postponement != .postponed
+        guard log.applied == log.applying, log.applying < log.appliableEnd, !hasSnapshot, postponement != .postponed,
+            log.applying < end(in: log, role: role)
         else { return false }
-        let mayWait = defersOnFollowers && role == .follower && log.applying >= urgentThrough
-        if mayWait, log.appliableEnd - log.applying < Self.followerBatch { return false }
         return log.applying + 1 >= log.memoryFirst || !entriesFromDisk.isEmpty || !isReadPending
     }
 
     mutating func takeSnapshot() -> SnapshotDescriptor? { snapshot.take() }
 
     /// Call it only if `hasEntries` is true.
-    mutating func takeEntries(into ready: inout Ready, log: inout RaftLog) {
+    mutating func takeEntries(into ready: inout Ready, log: inout RaftLog, role: Role) {
         if !entriesFromDisk.isEmpty {
             swap(&ready.committed, &entriesFromDisk)
             entriesFromDisk.removeAll(keepingCapacity: true)
             if let last = ready.committed.last { log.applyingTo(last.index) }
         } else if log.applying + 1 >= log.memoryFirst {
-            log.takeCommitted(into: &ready.committed, maxBytes: maxBytes)
+            log.takeCommitted(into: &ready.committed, through: end(in: log, role: role), maxBytes: maxBytes)
         } else {
             isReadPending = true
             ready.logReads.append(LogRead(peer: id, from: log.applying + 1, maxBytes: maxBytes))

@@ -271,8 +271,8 @@ package struct RaftLog: Sendable {
 
     /// Appends the next batch of entries to apply to `ready`, from memory.
     @inline(__always)
-    package mutating func takeCommitted(into ready: inout [Entry], maxBytes: Int) {
-        let end = appliableEnd
+    package mutating func takeCommitted(into ready: inout [Entry], through last: LogIndex = .max, maxBytes: Int) {
+        let end = min(last, appliableEnd)
         guard applying < end, applying + 1 >= memoryFirst else { return }
         var position = Int(applying + 1 - memoryFirst)
         var bytes = 0

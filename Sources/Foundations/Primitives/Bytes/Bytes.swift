@@ -113,6 +113,16 @@ public struct ByteReader {
         return UnsafeRawBufferPointer(rebasing: base[position..<(position + count)])
     }
 
+    /// Reads what `writeBytes` wrote, without a copy.
+    @inlinable @inline(__always) package mutating func readBytesInPlace() throws(DecodeError) -> UnsafeRawBufferPointer
+    {
+        let length: UInt64 = try readVarintInline()
+        guard length <= UInt64(truncatingIfNeeded: base.count &- position) else { throw .truncated }
+        let count = Int(truncatingIfNeeded: length)
+        defer { position &+= count }
+        return UnsafeRawBufferPointer(start: base.baseAddress.unsafelyUnwrapped + position, count: count)
+    }
+
     @usableFromInline @inline(never)
     package mutating func readBytes(
         limit: Int,

@@ -1,8 +1,8 @@
-/// Writes numbers into space that a `ByteWriter` has set aside, at about 3 instructions a byte. It does not check that
-/// they fit, and is only valid inside `ByteWriter.writeFields`.
+/// Writes into space that a `ByteWriter` or an `OutputBuffer` has set aside, at about 3 instructions a byte. It does
+/// not check that the fields fit, and is only valid inside the closure that gets it.
 public struct StagedFields {
-    /// The most bytes that a field takes.
-    @inlinable static var fieldBytes: Int { 10 }
+    /// The most bytes that a binary number takes.
+    @inlinable package static var fieldBytes: Int { 10 }
 
     @usableFromInline var next: UnsafeMutableRawPointer
 
@@ -28,6 +28,35 @@ public struct StagedFields {
             rest >>= 7
         }
         write(UInt8(truncatingIfNeeded: rest))
+    }
+
+    @inlinable @inline(__always) package mutating func writeCount(_ count: Int) {
+        writeVarint(UInt64(truncatingIfNeeded: count))
+    }
+
+    /// Writes the digits, of which there are up to `Decimal.digitsMax`.
+    @inlinable @inline(__always) package mutating func writeDecimal(_ value: UInt64) {
+        guard value >= 10 else { return write(48 &+ UInt8(truncatingIfNeeded: value)) }
+        var (count, bound): (Int, UInt64) = (2, 100)
+        while value >= bound, count < 20 { (count, bound) = (count &+ 1, bound &* 10) }
+        var rest: UInt64 = value
+        for place in (0..<count).reversed() {
+            next.storeBytes(of: 48 &+ UInt8(truncatingIfNeeded: rest % 10), toByteOffset: place, as: UInt8.self)
+            rest /= 10
+        }
+        next += count
+    }
+
+    @inlinable @inline(__always) package mutating func writeRaw(_ bytes: UnsafeRawBufferPointer) {
+        guard let source = bytes.baseAddress else { return }
+        next.copyMemory(from: source, byteCount: bytes.count)
+        next += bytes.count
+    }
+
+    /// Writes a varint length, then the bytes.
+    @inlinable @inline(__always) package mutating func writeBytes(_ bytes: UnsafeRawBufferPointer) {
+        writeCount(bytes.count)
+        writeRaw(bytes)
     }
 }
 

@@ -75,18 +75,17 @@ package struct SHA1: Hashable, Sendable {
     package var hexadecimal: [UInt8] { Hex.encode(bytes) }
 
     /// Reads 40 digits in any case. Returns nil for anything else.
-    package init?(hexadecimal text: [UInt8]) {
-        guard text.count == 40 else { return nil }
-        var words: (UInt32, UInt32, UInt32, UInt32, UInt32) = (0, 0, 0, 0, 0)
-        for byte in text {
-            guard let digit = Hex.value(byte) else { return nil }
-            // Shifts the five words left as a single number.
-            words.0 = words.0 << 4 | words.1 >> 28
-            words.1 = words.1 << 4 | words.2 >> 28
-            words.2 = words.2 << 4 | words.3 >> 28
-            words.3 = words.3 << 4 | words.4 >> 28
-            words.4 = words.4 << 4 | UInt32(digit)
+    package init?(hexadecimal text: UnsafeRawBufferPointer) {
+        func word(_ index: Int) -> UInt32? {
+            Hex.value(ofEight: UInt64(littleEndian: text.loadUnaligned(fromByteOffset: 8 * index, as: UInt64.self)))
         }
-        (a, b, c, d, e) = words
+        guard text.count == 40, let a = word(0), let b = word(1), let c = word(2), let d = word(3), let e = word(4)
+        else { return nil }
+        (self.a, self.b, self.c, self.d, self.e) = (a, b, c, d, e)
+    }
+
+    /// See `QuickHash`.
+    package func _rawHashValue(seed: Int) -> Int {
+        QuickHash.key(UInt64(a) << 32 | UInt64(b), UInt64(c) << 32 | UInt64(d), seed: seed)
     }
 }

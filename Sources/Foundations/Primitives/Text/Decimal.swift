@@ -67,12 +67,13 @@ package enum Decimal {
 
     package static func integer(_ text: [UInt8]) -> Int64? { text.withUnsafeBytes { integer($0) } }
     package static func integer(_ text: ArraySlice<UInt8>) -> Int64? { text.withUnsafeBytes { integer($0) } }
+    package static func integer(_ text: UnsafeBufferPointer<UInt8>) -> Int64? { integer(UnsafeRawBufferPointer(text)) }
     package static func integer(_ text: Slice<UnsafeRawBufferPointer>) -> Int64? {
         integer(UnsafeRawBufferPointer(rebasing: text))
     }
 
     /// Parses a 64-bit cursor like strtoul: an empty string is 0, and a minus sign negates the value modulo 2^64.
-    package static func unsigned(_ text: [UInt8]) -> UInt64? {
+    package static func unsigned(_ text: some Collection<UInt8>) -> UInt64? {
         guard let first = text.first else { return 0 }
         let isNegative = first == UInt8(ascii: "-")
         let digits = text.dropFirst(isNegative || first == UInt8(ascii: "+") ? 1 : 0)
@@ -103,9 +104,10 @@ package enum Decimal {
 
     /// Parses a double as Redis reads scores and increments: everything that strtod accepts except surrounding
     /// whitespace, NaN, and numbers that are too large or too small.
-    package static func double(_ text: [UInt8]) -> Double? { double(text[...]) }
+    package static func double(_ text: [UInt8]) -> Double? { text.withUnsafeBufferPointer { double($0) } }
+    package static func double(_ text: ArraySlice<UInt8>) -> Double? { text.withUnsafeBufferPointer { double($0) } }
 
-    package static func double(_ text: ArraySlice<UInt8>) -> Double? {
+    package static func double(_ text: UnsafeBufferPointer<UInt8>) -> Double? {
         if let number = integer(text), number.magnitude <= 1 << 53 { return Double(number) }
         if let number = shortDouble(text) { return number }
         guard let first = text.first, text.count <= 512, first > 32, !text.contains(0) else { return nil }
@@ -123,10 +125,10 @@ package enum Decimal {
 
     /// Reads a number such as `-12.5` with up to 15 digits. The digits and the power of ten are exact doubles then, so
     /// their quotient is the double that is nearest to the number.
-    private static func shortDouble(_ text: ArraySlice<UInt8>) -> Double? {
+    private static func shortDouble(_ text: UnsafeBufferPointer<UInt8>) -> Double? {
         let isNegative = text.first == UInt8(ascii: "-")
         var (digits, count, decimals, isBehindPoint) = (Int64(0), 0, 0, false)
-        for byte in isNegative ? text.dropFirst() : text {
+        for byte in text.dropFirst(isNegative ? 1 : 0) {
             if byte == UInt8(ascii: "."), !isBehindPoint, count > 0 {
                 isBehindPoint = true
                 continue

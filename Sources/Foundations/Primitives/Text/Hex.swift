@@ -38,4 +38,18 @@
         default: nil
         }
     }
+
+    /// Reads eight digits at once. The first is the lowest byte.
+    static func value(ofEight digits: UInt64) -> UInt32? {
+        let ones: UInt64 = 0x0101_0101_0101_0101
+        let values: UInt64 = (digits & (15 &* ones)) &+ 9 &* (digits >> 6 & ones)
+        // The bytes are digits if writing their values in lower case gives them back.
+        let letters: UInt64 = (values &+ 6 &* ones) >> 4 & ones
+        guard values & (240 &* ones) == 0, values &+ 48 &* ones &+ 39 &* letters == digits | letters << 5 else {
+            return nil
+        }
+        let pairs: UInt64 = (values << 4 | values >> 8) & 0x00ff_00ff_00ff_00ff
+        let quads: UInt64 = (pairs << 8 | pairs >> 16) & 0x0000_ffff_0000_ffff
+        return UInt32(truncatingIfNeeded: quads << 16 | quads >> 32)
+    }
 }

@@ -33,6 +33,8 @@ package struct BrokerCounters: Sendable {
     package var slowCommands: UInt64 = 0
     /// Batches that `ReplicaReads` has answered.
     package var replicaReads: UInt64 = 0
+    /// Batches that a follower has applied without their reads and scripts.
+    package var keyShortcuts: UInt64 = 0
 
     package init() {}
 }

@@ -25,7 +25,7 @@ final class KeyAccess {
     }
 
     /// Runs a batch in a key partition. The answer arrives as `.keys`.
-    func execute(_ token: RequestToken, keyPartition: Int, batch: [UInt8], isReadOnly: Bool) {
+    func execute(_ token: RequestToken, keyPartition: Int, batch: ArraySlice<UInt8>, isReadOnly: Bool) {
         guard keyPartition >= 0, keyPartition < context.settings.keyPartitions else {
             context.hub.receive(.keys(token, .failure(.noQuorum)))
             return
@@ -38,12 +38,12 @@ final class KeyAccess {
         let (hub, home) = (context.settings.shard, context.settings.hub.map.shard(of: partition))
         let deadline = context.now + context.settings.requestTimeout
         switch (isReadOnly, home == hub) {
-        case (true, true): readKeys(partition, batch[...], hub: hub, token: token)
-        case (true, false): context.post(.keyRead(hub: hub, token, partition, batch: batch[...]), to: home)
+        case (true, true): readKeys(partition, batch, hub: hub, token: token)
+        case (true, false): context.post(.keyRead(hub: hub, token, partition, batch: batch), to: home)
         case (false, true):
-            context.relays[keys: partition]?.execute(batch[...], hub: hub, token: token, deadline: deadline)
+            context.relays[keys: partition]?.execute(batch, hub: hub, token: token, deadline: deadline)
         case (false, false):
-            context.post(.keyBatch(hub: hub, token, partition, batch: batch[...], deadline: deadline), to: home)
+            context.post(.keyBatch(hub: hub, token, partition, batch: batch, deadline: deadline), to: home)
         }
     }
 
@@ -60,14 +60,14 @@ final class KeyAccess {
     }
 
     /// Like `execute` for a read-only batch, but this node's replica may answer. See `ReplicaReads`.
-    func readNearby(_ token: RequestToken, keyPartition: Int, batch: [UInt8]) {
+    func readNearby(_ token: RequestToken, keyPartition: Int, batch: ArraySlice<UInt8>) {
         guard (0..<context.settings.keyPartitions).contains(keyPartition), batch.count <= KeyBatch.byteLimit else {
             return execute(token, keyPartition: keyPartition, batch: batch, isReadOnly: true)
         }
         let partition = partition(ofKeys: keyPartition)
         let (hub, home) = (context.settings.shard, context.settings.hub.map.shard(of: partition))
-        guard home != hub else { return readNearby(partition, batch[...], hub: hub, token: token) }
-        context.post(.nearbyKeyRead(hub: hub, token, partition, batch: batch[...]), to: home)
+        guard home != hub else { return readNearby(partition, batch, hub: hub, token: token) }
+        context.post(.nearbyKeyRead(hub: hub, token, partition, batch: batch), to: home)
     }
 
     func readNearby(_ partition: PartitionID, _ batch: ArraySlice<UInt8>, hub: Int, token: RequestToken) {
@@ -76,11 +76,11 @@ final class KeyAccess {
     }
 
     /// Like `read`, but this shard's replica may answer.
-    func readNearby(keyPartition: Int, batch: [UInt8]) -> KeyOutcome? {
+    func readNearby(keyPartition: Int, batch: UnsafeRawBufferPointer, into replies: inout OutputBuffer) -> Bool {
         guard keyPartition < context.settings.keyPartitions,
             let reads = replicaReads(of: partition(ofKeys: keyPartition))
-        else { return read(keyPartition: keyPartition, batch: batch) }
-        return reads.runInline(batch[...])
+        else { return read(keyPartition: keyPartition, batch: batch, into: &replies) }
+        return reads.runInline(batch, into: &replies)
     }
 
     /// Reads the clock too, because the process may have been paused since this turn began.
@@ -91,25 +91,25 @@ final class KeyAccess {
     }
 
     /// Runs a read-only batch synchronously if this shard owns the keys and no other node can have taken them over.
-    /// Returns nil otherwise; the caller then uses `execute`.
-    func read(keyPartition: Int, batch: [UInt8]) -> KeyOutcome? {
+    /// Returns false otherwise; the caller then uses `execute`.
+    func read(keyPartition: Int, batch: UnsafeRawBufferPointer, into replies: inout OutputBuffer) -> Bool {
         let partition = partition(ofKeys: keyPartition)
-        guard keyPartition < context.settings.keyPartitions, let relay = context.relays[keys: partition],
-            relay.owner == context.settings.node, let owner = context.replicas.keyOwner(serving: partition)
-        else { return nil }
+        guard keyPartition < context.settings.keyPartitions, let owner = context.replicas.keyOwner(serving: partition),
+            context.relays[keys: partition]?.owner == context.settings.node
+        else { return false }
         let instant = directLog?.now
         if let instant { timekeeper.catchUp(to: instant) }
-        return owner.reads.runInline(batch, from: relay.id, at: instant)
+        return owner.reads.runInline(batch, at: instant, into: &replies)
     }
 
     /// Writes and runs a batch synchronously if this shard owns the keys, no other node has a replica of them, and
     /// nothing else is in flight. Returns nil otherwise; the caller then uses `execute`.
-    func write(keyPartition: Int, batch: [UInt8]) -> KeyOutcome? {
+    func write(keyPartition: Int, batch: ArraySlice<UInt8>) -> KeyOutcome? {
         guard let log = directLog, let time = log.timeIfFree() else { return nil }
         let partition = partition(ofKeys: keyPartition)
         guard keyPartition < context.settings.keyPartitions, batch.count <= KeyBatch.byteLimit,
             let relay = context.relays[keys: partition], relay.owner == context.settings.node,
-            let owner = context.replicas.keyOwner(serving: partition), relay.refusal(ofBatch: batch[...]) == nil
+            let owner = context.replicas.keyOwner(serving: partition), relay.refusal(ofBatch: batch) == nil
         else { return nil }
         timekeeper.advance(to: time.now, wall: time.wall)
         return owner.writeAlone(batch, from: relay, to: log)
@@ -145,7 +145,7 @@ final class KeyAccess {
     func unblock(_ token: RequestToken, ticket: UInt64, keyPartition: Int, error: [UInt8]) {
         var batch = KeyBatch(kind: .unblock, tickets: [ticket])
         batch.error = error
-        execute(token, keyPartition: keyPartition, batch: batch.encoded(), isReadOnly: false)
+        execute(token, keyPartition: keyPartition, batch: batch.encoded()[...], isReadOnly: false)
     }
 
     // MARK: Status

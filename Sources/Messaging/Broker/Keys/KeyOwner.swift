@@ -41,6 +41,8 @@ final class KeyOwner: Owner {
     var readState = KeyReads.State()
     var levelState = KeyLevels.State()
     var slow = SlowLane()
+    var runs = ShortcutSender.State()
+    var followedRuns = ShortcutFollower.State()
     var longReplies = LongReplies()
     private var growthLimit = GrowthLimit()
     private var publisher: KeyPublisher
@@ -72,6 +74,8 @@ final class KeyOwner: Owner {
 
     var reads: KeyReads { KeyReads(owner: self) }
     var levels: KeyLevels { KeyLevels(owner: self) }
+    var shortcuts: ShortcutSender { ShortcutSender(owner: self) }
+    var follower: ShortcutFollower { ShortcutFollower(owner: self) }
     private var ahead: Speculation? { if case .early(let speculation) = answers { speculation } else { nil } }
 
     /// Gives access to the keys in place. A computed property of `state` would copy all fields first.
@@ -145,6 +149,7 @@ final class KeyOwner: Owner {
         isExpiring = false
         longReplies = LongReplies()
         growthLimit = GrowthLimit()
+        runs = ShortcutSender.State()
         // Until these nodes know the next owner, nobody tells them what changes.
         historyWasReset()
         trackers = []
@@ -163,6 +168,7 @@ final class KeyOwner: Owner {
     var unconfirmed: UInt64 { ahead.map { $0.keys.applied - min($0.keys.applied, state.applied) } ?? 0 }
 
     /// Gives in-place access to the state that the owner answers from: the speculative one, or else `state`.
+    @inline(__always)
     func withKeys<R>(_ body: (inout KeyPartition) -> R) -> R {
         if case .early(let ahead) = answers { return body(&ahead.keys) }
         return body(&state)
@@ -173,21 +179,25 @@ final class KeyOwner: Owner {
     override var hasOpenEntry: Bool { openEntry != nil }
 
     override func takeOpenEntry() -> [UInt8]? {
-        defer { openEntry = nil }
-        return openEntry.flatMap { $0.isEmpty ? nil : $0.bytes }
+        guard var writer = openEntry.take(), !writer.isEmpty else { return nil }
+        return writer.take()
     }
 
     /// Adds commands to the entry that this turn proposes. It gets its time in `finish`.
-    func gather(_ add: (inout KeyEntryWriter) -> Void) {
+    ///
+    /// - Parameter bytes: about how much this and the following calls add.
+    @inline(__always)
+    func gather(expecting bytes: Int = 64, _ add: (inout KeyEntryWriter) -> Void) {
         guard acceptsWrites else { return }
-        if openEntry == nil { openEntry = newEntry(withKeys { $0.takeUses() }) }
+        if openEntry == nil { openEntry = newEntry(withKeys { $0.takeUses() }, capacity: bytes) }
         add(&openEntry!)
         if openEntry!.byteCount >= context.settings.batchBytes, let entry = takeOpenEntry() { enqueue(entry) }
         replica.scheduleEntries()
     }
 
-    private func newEntry(_ uses: [(database: Int, key: [UInt8])]) -> KeyEntryWriter {
-        var writer = KeyEntryWriter(timestamp: timeOfEntry(), randomSeed: context.random.next(), limits: entryLimits())
+    private func newEntry(_ uses: [(database: Int, key: [UInt8])], capacity: Int = 64) -> KeyEntryWriter {
+        let (time, seed) = (timeOfEntry(), context.random.next())
+        var writer = KeyEntryWriter(timestamp: time, randomSeed: seed, limits: entryLimits(), capacity: capacity)
         if !uses.isEmpty { writer.uses(uses) }
         return writer
     }
@@ -243,29 +253,28 @@ final class KeyOwner: Owner {
         // While no relay was known, no housekeeping entries were written. The pause must not look like a clock that
         // jumped.
         if !withState({ $0.remembersRelays }) { housekeepRelays() }
-        for (offset, batch) in message.commands.enumerated() {
-            context.busyNames.sample(batch: batch, partition)
-            gather {
-                $0.batch(
-                    relay: message.relay,
-                    sequence: message.first + UInt64(offset),
-                    acknowledgedBelow: message.acknowledgedBelow,
-                    batch
-                )
+        var left = message.commands.reduce(0) { $0 + $1.count + KeyEntryWriter.batchOverhead }
+        var sequence = message.first
+        message.commands.lendEach { batch in
+            let size = batch.count + KeyEntryWriter.batchOverhead
+            batch.withUnsafeBytes { context.busyNames.sample(batch: $0, partition) }
+            gather(expecting: min(left, context.settings.batchBytes + size)) {
+                $0.batch(relay: message.relay, sequence: sequence, acknowledgedBelow: message.acknowledgedBelow, batch)
             }
+            (left, sequence) = (left - size, sequence + 1)
         }
     }
 
     /// Writes a batch to the log, applies it and returns its outcome, all within the call. Returns nil, and has not run
     /// it, if anything is in flight that this batch would have to wait for or could share a write with.
-    func writeAlone(_ batch: [UInt8], from relay: KeyRelay, to log: any DirectLog) -> KeyOutcome? {
+    func writeAlone(_ batch: ArraySlice<UInt8>, from relay: KeyRelay, to log: any DirectLog) -> KeyOutcome? {
         guard openEntry == nil, !hasQueued, !answersEarly, trackers.isEmpty, !replica.isDirty, !context.hold.isActive,
             levels.isAgreed, let sequence = relay.nextIfEmpty, withState({ $0.remembersRelays }), !isPaused,
             acceptsWrites
         else { return nil }
         // The reply may have to wait for invalidations in other partitions.
         if invalidator != nil, context.settings.keyPartitions > 1 { return nil }
-        let effort = effort(ofBatch: batch[...])
+        let effort = batch.withUnsafeBytes(effort(ofBatch:))
         // The reply to a script may have to wait for rooms on other shards or nodes.
         let hasAllRooms = context.settings.shards == 1 && context.peers.isEmpty
         guard effort < context.settings.slowElements, hasAllRooms || !batch.withUnsafeBytes(KeyBatch.mayRunScript)
@@ -273,16 +282,16 @@ final class KeyOwner: Owner {
             return nil
         }
         let uses = withKeys { $0.takeUses() }
-        var writer = newEntry(uses)
-        writer.batch(relay: relay.id, sequence: sequence, acknowledgedBelow: sequence, batch[...])
-        guard let entry = replica.raft.entryAlone(writer.bytes), log.write(entry, of: replica.group) else {
+        var writer = newEntry(uses, capacity: batch.count + KeyEntryWriter.batchOverhead)
+        writer.batch(relay: relay.id, sequence: sequence, acknowledgedBelow: sequence, batch)
+        guard let entry = replica.raft.entryAlone(writer.take()), log.write(entry, of: replica.group) else {
             if !uses.isEmpty { gather { $0.uses(uses) } }
             return nil
         }
         replica.raft.appendedAlone(entry)
         relay.skipDecided()
         meter.count(1, bytes: batch.count)
-        context.busyNames.sample(batch: batch[...], partition)
+        batch.withUnsafeBytes { context.busyNames.sample(batch: $0, partition) }
         context.counters.entriesProposed += 1
         replica.saver.noteApplied(bytes: entry.data.count)
         replica.saver.noteApplied(effort: effort)
@@ -304,6 +313,12 @@ final class KeyOwner: Owner {
 
     /// False if the committed entry cannot be applied within this turn.
     func admit(_ entry: Entry) -> Bool {
+        let isAdmitted = isQuick(entry)
+        if !isAdmitted || entry.kind != .command { shortcuts.interrupt() }
+        return isAdmitted
+    }
+
+    private func isQuick(_ entry: Entry) -> Bool {
         guard !slow.isBusy, entry.kind == .command else { return !slow.isBusy }
         if entry.data.first == CopyCommand.marker { return entry.data != CopyCommand.endLoad.encoded }
         let limit = context.settings.slowElements
@@ -311,6 +326,7 @@ final class KeyOwner: Owner {
             slow.estimate.index == entry.index
             ? slow.estimate.effort : withState { $0.effort(ofEntry: entry.data, limit: limit) }
         replica.saver.noteApplied(effort: effort)
+        if effort < limit { shortcuts.note(effort: effort) }
         return effort < limit
     }
 
@@ -318,11 +334,18 @@ final class KeyOwner: Owner {
     func apply(_ entry: Entry) throws(DecodeError) {
         let before = withState { $0.scriptEffort }
         let first = effects.count
-        try state.apply(index: entry.index, data: entry.data, into: &effects)
+        if shortcuts.takes(entry) {
+            try shortcuts.apply(entry)
+        } else {
+            shortcuts.interrupt()
+            try state.apply(index: entry.index, data: entry.data, into: &effects)
+        }
         // An owner that answers early has sent these replies already.
         if ahead == nil { boundEffects(from: first) } else { effects.removeLast(effects.count - first) }
         let effort = withState { $0.scriptEffort } &- before
         replica.saver.noteApplied(effort: effort)
+        shortcuts.note(effort: effort)
+        shortcuts.sendIfLong()
         if effort > 10 * SlowCommand.effortPerMillisecond { staleTurn = now }
         freeGarbage(of: &state)
         reportChanges(by: entry.data)
@@ -494,7 +517,9 @@ final class KeyOwner: Owner {
     override func housekeep() {
         reads.timeOutOverdue()
         longReplies.expire(at: now, isReachable: context.isReachable)
+        follower.tick()
         guard isServing else { return }
+        shortcuts.send()
         signalIfBusy()
         reads.retryAwaitingMemory()
         release(publisher.takeOverdue(at: now))
@@ -561,9 +586,9 @@ final class KeyOwner: Owner {
 
     /// Must not be called while a slow command runs: estimating a script needs the interpreter that the command may be
     /// using.
-    func effort(ofBatch batch: ArraySlice<UInt8>) -> Int {
+    func effort(ofBatch batch: UnsafeRawBufferPointer) -> Int {
         let limit = context.settings.slowElements
-        return batch.withUnsafeBytes { batch in withKeys { $0.effort(ofBatch: batch, limit: limit) } }
+        return withKeys { $0.effort(ofBatch: batch, limit: limit) }
     }
 
     func begin(slow work: SlowCommand.Work) {
@@ -608,7 +633,7 @@ final class KeyOwner: Owner {
     }
 
     /// Lets another thread free the large values that the last entry has removed.
-    private func freeGarbage(of keys: inout KeyPartition) {
+    func freeGarbage(of keys: inout KeyPartition) {
         if let values = keys.takeGarbage() { context.output.storage.append(.free(Garbage(values))) }
     }
 }

@@ -41,27 +41,27 @@ struct KeyReads {
         return replicasAnswer && !owner.answersEarly ? owner.withKeys { $0.applied } : .max
     }
 
-    /// Runs a read-only batch synchronously if no other node can have taken the keys over. Returns nil otherwise.
-    func runInline(_ batch: [UInt8], from relay: RelayID, at instant: Instant?) -> KeyOutcome? {
+    /// Runs a batch of reads synchronously if no other node can have taken the keys over. Returns false otherwise.
+    @inline(__always)
+    func runInline(_ batch: UnsafeRawBufferPointer, at instant: Instant?, into replies: inout OutputBuffer) -> Bool {
+        let context = context
         guard !owner.slow.isBusy, owner.levels.isAgreed, owner.replica.raft.leadsAlone || holdsLease(at: instant),
-            !isSlow(batch: batch[...]), case let readable = readableIndex,
-            readable == .max || readable >= owner.replica.raft.commitIndex
-        else { return nil }
+            case let readable = readableIndex, readable == .max || readable >= owner.replica.raft.commitIndex
+        else { return false }
         let time = owner.time
-        if batch.withUnsafeBytes({ batch in owner.withKeys { owner.readState.clock.mustWait(batch, at: time, &$0) } }) {
-            return nil
-        }
-        owner.meter.count(1, bytes: batch.count)
-        context.busyNames.sample(batch: batch[...], owner.partition)
-        return batch.withUnsafeBytes { batch in
-            owner.withKeys { keys in
-                // Only a pipeline has several keys whose lookups could overlap.
-                if batch.count > 128, keys.isWorthProbing {
-                    keys.note(batch, in: &owner.readState.probes)
-                    keys.prefetch(&owner.readState.probes)
-                }
-                return QuickReads.run(batch, from: relay, at: time, on: &keys, context)
+        return owner.withKeys { keys in
+            let limit = context.settings.slowElements
+            guard keys.effort(ofBatch: batch, limit: limit) < limit,
+                !owner.readState.clock.mustWait(batch, at: time, &keys)
+            else { return false }
+            owner.meter.count(1, bytes: batch.count)
+            context.busyNames.sample(batch: batch, owner.partition)
+            // Only a pipeline has several keys whose lookups could overlap.
+            if batch.count > 128, keys.isWorthProbing {
+                keys.note(batch, in: &owner.readState.probes)
+                keys.prefetch(&owner.readState.probes)
             }
+            return QuickReads.run(batch, at: time, on: &keys, context, into: &replies)
         }
     }
 
@@ -96,7 +96,7 @@ struct KeyReads {
             return owner.readState.early.append(read)
         }
         owner.meter.count(1, bytes: read.batch.count)
-        context.busyNames.sample(batch: read.batch, owner.partition)
+        read.batch.withUnsafeBytes { context.busyNames.sample(batch: $0, owner.partition) }
         // Reads of the same turn share one request to the majority.
         if owner.readState.confirmed.join(read) { return }
         guard owner.readState.confirmed.ask(read, &owner.replica.raft) else { return refuse(read) }
@@ -171,7 +171,7 @@ struct KeyReads {
     func retryAwaitingMemory() { if owner.slow.awaitsMemory { beginSlow() } }
 
     private func isSlow(batch: ArraySlice<UInt8>) -> Bool {
-        owner.effort(ofBatch: batch) >= context.settings.slowElements
+        batch.withUnsafeBytes(owner.effort(ofBatch:)) >= context.settings.slowElements
     }
 
     /// Prefetches the keys of the first reads. Returns the index of the first read that was not prefetched.
@@ -189,7 +189,11 @@ struct KeyReads {
     }
 
     private func answer(_ read: Read, confirmedAt index: LogIndex) {
-        if read.batch.first == KeyBatch.Kind.position.rawValue { owner.readState.hasReadingReplicas = true }
+        if read.batch.first == KeyBatch.Kind.position.rawValue {
+            owner.readState.hasReadingReplicas = true
+            // The replica that asks applies nothing without its run.
+            owner.shortcuts.send()
+        }
         guard let outcome = ReplicationQuery.answer(read.batch, confirmedAt: index, by: owner) else { return run(read) }
         reply(outcome, to: read.requester)
     }

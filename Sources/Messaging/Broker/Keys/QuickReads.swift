@@ -23,14 +23,43 @@ struct QuickReads {
         on keys: inout KeyPartition,
         _ context: ShardContext
     ) -> KeyOutcome? {
-        let memory = context.replyMemory
-        let built = context.quickReads.built.at == context.now ? context.quickReads.built.bytes : 0
-        let room = built < turnBytes && memory.hasRoom ? batchBytes : ReplyAllowance.shortBytes
-        let allowance = ReplyAllowance(limit: memory.limit, trying: room)
+        let room = room(context)
+        let allowance = ReplyAllowance(limit: context.replyMemory.limit, trying: room)
         let outcome = (try? keys.read(batch, from: relay, now: time, allowance: allowance)) ?? .unknown
         let isTooLong = outcome.byteCount == 0 && outcome != .unknown && batch.first == KeyBatch.Kind.commands.rawValue
-        let bytes = isTooLong ? room : outcome.byteCount
-        if bytes > ReplyAllowance.shortBytes { context.quickReads.built = (built + bytes, context.now) }
+        count(isTooLong ? room : outcome.byteCount, context)
         return isTooLong ? nil : outcome
+    }
+
+    /// The same for a batch of commands from this node, whose replies go into an empty buffer. Returns false if it
+    /// needs the slow lane.
+    @inline(__always)
+    static func run(
+        _ batch: UnsafeRawBufferPointer,
+        at time: Timestamp,
+        on keys: inout KeyPartition,
+        _ context: ShardContext,
+        into replies: inout OutputBuffer
+    ) -> Bool {
+        let room = room(context)
+        let allowance = ReplyAllowance(limit: context.replyMemory.limit, trying: room)
+        do { try keys.read(commands: batch, now: time, allowance: allowance, into: &replies) } catch { return false }
+        count(replies.isEmpty ? room : replies.count, context)
+        return !replies.isEmpty
+    }
+
+    @inline(__always)
+    private static func room(_ context: ShardContext) -> Int {
+        built(context) < turnBytes && context.replyMemory.hasRoom ? batchBytes : ReplyAllowance.shortBytes
+    }
+
+    @inline(__always)
+    private static func built(_ context: ShardContext) -> Int {
+        context.quickReads.built.at == context.now ? context.quickReads.built.bytes : 0
+    }
+
+    @inline(__always)
+    private static func count(_ bytes: Int, _ context: ShardContext) {
+        if bytes > ReplyAllowance.shortBytes { context.quickReads.built = (built(context) + bytes, context.now) }
     }
 }

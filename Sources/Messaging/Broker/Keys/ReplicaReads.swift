@@ -73,19 +73,27 @@ final class ReplicaReads {
 
     // MARK: Reads
 
-    /// Runs a batch of reads on the replica and returns its outcome, or nil if the replica cannot answer at once.
-    func runInline(_ batch: ArraySlice<UInt8>) -> KeyOutcome? {
+    /// Runs a batch of reads on the replica, into an empty buffer. Returns false if the replica cannot answer at once.
+    func runInline(_ batch: UnsafeRawBufferPointer, into replies: inout OutputBuffer) -> Bool {
         noteDeliveries()
-        guard let upToDateAt, context.now - upToDateAt < lag, let keys else { return nil }
+        guard let upToDateAt, context.now - upToDateAt < lag, let keys else { return false }
         // Once half of the permitted lag has passed, schedule `flush` to start the next round.
         if rounds.isEmpty, (context.now - upToDateAt) * 2 > lag { relay.scheduleWork() }
-        return run(batch, on: keys)
+        return run(batch, on: keys, into: &replies)
+    }
+
+    /// Returns false if `run` has.
+    private func answer(_ read: Read, _ run: (UnsafeRawBufferPointer, inout OutputBuffer) -> Bool) -> Bool {
+        var replies = OutputBuffer()
+        guard read.batch.withUnsafeBytes({ run($0, &replies) }) else { return false }
+        context.answer(read.token, .success(.replied(replies.take())), to: read.hub)
+        return true
     }
 
     /// Answers a batch of reads from the replica, at once or after the next round, or else forwards it to the owner.
     func take(_ batch: ArraySlice<UInt8>, hub: Int, token: RequestToken) {
-        if let outcome = runInline(batch) { return context.answer(token, .success(outcome), to: hub) }
         let read = Read(batch: batch, hub: hub, token: token)
+        if answer(read, runInline) { return }
         guard keys != nil, upToDateAt.map({ context.now - $0 >= lag }) ?? true,
             unasked.count + rounds.count < context.settings.pendingFetches
         else { return forward([read]) }
@@ -93,7 +101,7 @@ final class ReplicaReads {
         relay.scheduleWork()
     }
 
-    /// Runs the batch on the replica. Returns nil in these cases, which leaves the batch to the owner:
+    /// Runs the batch on the replica. Returns false in these cases, which leaves the batch to the owner:
     ///
     /// - The replica is busy with a slow command.
     /// - The replica has not yet applied the entry at `newestSeenIndex`, or the entry that sets the cluster's feature
@@ -101,22 +109,20 @@ final class ReplicaReads {
     /// - The batch has a script, a slow read or a long reply, or `keymiss` notifications are on.
     /// - The batch reads a key whose deadline has passed by the clock, but not yet by the timestamps of the applied
     ///   entries (see `ReadClock`).
-    private func run(_ batch: ArraySlice<UInt8>, on keys: KeyOwner) -> KeyOutcome? {
-        guard !keys.slow.isBusy, keys.levels.isAgreed, !batch.withUnsafeBytes(KeyBatch.mayRunScript),
+    private func run(_ batch: UnsafeRawBufferPointer, on keys: KeyOwner, into replies: inout OutputBuffer) -> Bool {
+        guard !keys.slow.isBusy, keys.levels.isAgreed, !KeyBatch.mayRunScript(batch),
             keys.effort(ofBatch: batch) < context.settings.slowElements
-        else { return nil }
+        else { return false }
         let time = keys.time
-        let outcome = batch.withUnsafeBytes { batch in
-            keys.withState { state -> KeyOutcome? in
-                guard state.applied >= newestSeenIndex, !state.announcesMisses,
-                    !keys.readState.mustWait(batch, at: time, &state)
-                else { return nil }
-                newestSeenIndex = state.applied
-                return QuickReads.run(batch, from: relay.id, at: time, on: &state, context)
-            }
+        let isAnswered = keys.withState { state in
+            guard state.applied >= newestSeenIndex, !state.announcesMisses,
+                !keys.readState.mustWait(batch, at: time, &state)
+            else { return false }
+            newestSeenIndex = state.applied
+            return QuickReads.run(batch, at: time, on: &state, context, into: &replies)
         }
-        if outcome != nil { context.counters.replicaReads += 1 }
-        return outcome
+        if isAnswered { context.counters.replicaReads += 1 }
+        return isAnswered
     }
 
     private func forward(_ reads: [Read]) {
@@ -156,13 +162,7 @@ final class ReplicaReads {
             let round = rounds.removeFirst()
             newestSeenIndex = max(newestSeenIndex, index)
             if round.isLatest { upToDateAt = round.askedAt }
-            for read in round.reads {
-                guard let outcome = run(read.batch, on: keys) else {
-                    forward([read])
-                    continue
-                }
-                context.answer(read.token, .success(outcome), to: read.hub)
-            }
+            for read in round.reads where !answer(read, { run($0, on: keys, into: &$1) }) { forward([read]) }
         }
     }
 

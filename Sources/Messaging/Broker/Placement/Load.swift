@@ -138,11 +138,14 @@ struct BusyNames {
     }
 
     /// Counts the keys of a batch if it is drawn as a sample.
-    mutating func sample(batch: ArraySlice<UInt8>, _ partition: PartitionID) {
-        guard random.next() % UInt64(BusyNames.batchSampling) == 0,
-            let batch = batch.withUnsafeBytes({ try? KeyBatch(decoding: $0) })
-        else { return }
-        for key in batch.namedKeys { names.count(key[...], partition, weight: BusyNames.batchSampling) }
+    @inline(__always)
+    mutating func sample(batch: UnsafeRawBufferPointer, _ partition: PartitionID) {
+        if random.next() % UInt64(BusyNames.batchSampling) == 0 { count(batch, partition) }
+    }
+
+    @inline(never)
+    private mutating func count(_ batch: UnsafeRawBufferPointer, _ partition: PartitionID) {
+        KeyBatch.forEachKey(in: batch) { names.count($0[...], partition, weight: BusyNames.batchSampling) }
     }
 
     mutating func turn(after interval: Interval) { busiest = names.turn(after: interval) }

@@ -51,14 +51,23 @@ final class EntryApplier {
             swap(&rooms.effects, &roomEffects)
             roomEffects.clear()
         case .keys(let keys):
-            let count = apply(entries, to: replica, while: { keys.admit($0) }) { entry throws(DecodeError) in
-                try apply(entry, to: keys)
-            }
-            guard let count else { return }
+            guard let count = apply(entries, to: keys, replica) else { return }
             if count > 0 { answer(upTo: entries[count - 1], keys: keys, replica) }
             guard count < entries.count else { return }
             keys.slow.entries = Array(entries[count...])
             if !keys.slow.isBusy { keys.begin(slow: .committed(keys.slow.entries.removeFirst())) }
+        }
+    }
+
+    /// Like the method below, but takes the shortcuts that a follower has.
+    private func apply(_ entries: [Entry], to keys: KeyOwner, _ replica: Replica) -> Int? {
+        defer { assert(!keys.follower.isInRun || replica.applied != entries.last?.index, "a run is applied whole") }
+        return apply(entries, to: replica, while: { keys.follower.admit($0, of: entries) || keys.admit($0) }) {
+            entry throws(DecodeError) in
+            let before = keys.withState { $0.keyspace.version }
+            if keys.follower.isInRun { try keys.follower.apply(entry) } else { try keys.apply(entry) }
+            // The version counts changes, expired keys among them. It jumps when a new owner takes over.
+            budget.spend(Int(UInt16(clamping: keys.withState { $0.keyspace.version } &- before)) / 4, on: .applying)
         }
     }
 
@@ -112,6 +121,7 @@ final class EntryApplier {
         answer(upTo: last, keys, replica)
         keys.neededForwarder()?.advance()
         keys.effects.clear()
+        keys.follower.advance()
         keys.advanceHandover()
         if !keys.isServing { context.relays[keys: keys.partition]?.replicaReads?.serve() }
     }
@@ -157,13 +167,5 @@ final class EntryApplier {
         try owner.apply(entry)
         let steps = owner.effects.count + owner.withState { $0.roomsTouched } - before
         budget.spend(steps + WorkBudget.units(bytes: entry.data.count), on: .applying)
-    }
-
-    private func apply(_ entry: Entry, to owner: KeyOwner) throws(DecodeError) {
-        let before = owner.withState { $0.keyspace.version }
-        try owner.apply(entry)
-        // The version counts changes, expired keys among them. It jumps when a new owner takes over.
-        let changes = UInt16(clamping: owner.withState { $0.keyspace.version } &- before)
-        budget.spend(Int(changes) / 4, on: .applying)
     }
 }

@@ -158,6 +158,8 @@ final class MessageRouter {
         case .keyReadReply(let reply): context.relays[keys: reply.partition]?.receive(reply, from: node)
         case .keyServed(let served): context.relays[keys: served.partition]?.receive(served)
         case .keysChanged(let changed): context.relays[keys: changed.partition]?.receive(changed)
+        case .keyShortcuts(let run):
+            context.replicas[GroupID(partition: run.partition)]?.keyOwner?.follower.receive(run, from: node)
         case .owners(let list):
             for row in list {
                 context.relays[row.partition]?.note(node, term: row.term)

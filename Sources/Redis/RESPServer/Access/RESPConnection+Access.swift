@@ -35,9 +35,9 @@ extension RESPConnection {
     /// The command that waits for a key, or is about to, if its user has lost the permission for it.
     private var deniedWait: (ticket: KeyTicket, row: Int, arguments: [[UInt8]])? {
         guard !user.allowsEverything, let batch = pipeline.blockingBatch, let row = batch.rows.first,
-            let arguments = batch.calls.first, !mayCall(Int(row), arguments)
+            let arguments = batch.calls.first, !mayCall(row, arguments)
         else { return nil }
-        return (KeyTicket(number: batch.ticket, partition: batch.partition), Int(row), arguments)
+        return (KeyTicket(number: batch.ticket, partition: batch.partition), row, arguments)
     }
 
     /// The owner decides whether a push or the error came first, so nothing that was popped is lost.
@@ -109,7 +109,7 @@ extension RESPConnection {
     }
 
     @inline(__always)
-    func isAudited(_ row: Int) -> Bool { shard.auditsKeys || registry.rows[row].traits.contains(.audited) }
+    func isAudited(_ row: Int) -> Bool { shard.auditsKeys || rows[row].traits.contains(.audited) }
 
     func audit(_ row: Int, _ arguments: [[UInt8]]) {
         let command = registry.commands[row]
@@ -171,16 +171,19 @@ extension RESPConnection {
 
     /// Prepends the script rules if the command runs a script.
     func withScriptRules(_ row: Int, _ arguments: [[UInt8]]) -> [[UInt8]] {
-        registry.rows[row].traits.contains(.script) ? scriptRules(needsLimits: true).arguments + arguments : arguments
+        rows[row].traits.contains(.script) ? shard.scriptLimits.arguments + userRules + arguments : arguments
     }
 
-    /// The user's permissions, the channels' message size limits and, if a client is running MONITOR, a request to
-    /// report the script's calls.
-    func scriptRules(needsLimits: Bool) -> ScriptRules {
-        var rules = user.allowsEverything ? [] : ScriptCaller.limiting([], to: user.scriptRules)
-        if shard.isMonitored { rules = ScriptCaller.telling(rules) }
-        if needsLimits { rules = rules.isEmpty ? shard.scriptLimits : shard.scriptLimits + rules }
-        return ScriptRules(arguments: rules)
+    /// What goes before a script: the channels' message size limits, and `userRules`.
+    func scriptRules(needsLimits: Bool) -> EncodedArguments? {
+        if user.allowsEverything, !shard.isMonitored { return needsLimits ? shard.scriptLimits.encoded : nil }
+        return EncodedArguments((needsLimits ? shard.scriptLimits.arguments : []) + userRules)
+    }
+
+    /// The user's permissions and, if a client is running MONITOR, a request to report the script's calls.
+    private var userRules: [[UInt8]] {
+        let rules = user.allowsEverything ? [] : ScriptCaller.limiting([], to: user.scriptRules)
+        return shard.isMonitored ? ScriptCaller.telling(rules) : rules
     }
 
     /// Strips the script notes from a batch's replies, and passes them on to ACL LOG, the audit trail and monitors.

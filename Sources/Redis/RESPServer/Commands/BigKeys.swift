@@ -65,7 +65,7 @@ struct BigKeys {
 extension RESPEdge {
     /// Records the keys of the batch's single-key commands that produced these large replies.
     func noteBigKeys(in batch: Batch, _ replies: [BigKeys.Reply], database: Int, microseconds: UInt64) {
-        let large = replies.filter { registry.rows[Int(batch.rows[$0.index])].hasOneKey }
+        let large = replies.filter { registry.rows[batch.rows[$0.index]].hasOneKey }
         guard !large.isEmpty else { return }
         let calls = batch.calls
         guard calls.count == batch.rows.count else { return assertionFailure("a batch built by this node must decode") }
@@ -75,7 +75,7 @@ extension RESPEdge {
                 BigKeys.Entry(
                     database: database,
                     key: calls[index][1],
-                    row: Int(batch.rows[index]),
+                    row: batch.rows[index],
                     bytes: bytes,
                     elements: elements,
                     microseconds: microseconds,

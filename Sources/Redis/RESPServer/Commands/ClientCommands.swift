@@ -110,11 +110,13 @@ extension RESPConnection {
 
     /// Fails the command and returns nil if the options are invalid.
     private func readFilter(_ arguments: [[UInt8]]) -> ClientFilter? {
-        do throws(CommandError) {
-            return try ClientFilter(Call(arguments), caller: id) { shard.users[$0] != nil }
-        } catch {
-            fail(error.text)
-            return nil
+        StoredCall(arguments).lend { call in
+            do throws(CommandError) {
+                return try ClientFilter(call, caller: id) { shard.users[$0] != nil }
+            } catch {
+                fail(error.text)
+                return nil
+            }
         }
     }
 

@@ -31,7 +31,7 @@ struct ClientFilter: Sendable {
         var index = 2
         while index < call.count {
             guard index + 1 < call.count else { throw .syntax }
-            let option = word(call[index])
+            let option = word(call[index].owned)
             let isNegated = option.hasPrefix("not-")
             var end = index + 2
             switch option {
@@ -47,7 +47,7 @@ struct ClientFilter: Sendable {
                 conditions.append((.ids(Set(ids)), isNegated))
             default:
                 conditions.append(
-                    (try Condition(option.dropFirst(isNegated ? 4 : 0), call[index + 1], isUser), isNegated)
+                    (try Condition(option.dropFirst(isNegated ? 4 : 0), call[index + 1].owned, isUser), isNegated)
                 )
             }
             index = end

@@ -2,7 +2,7 @@ import Keys
 import Primitives
 
 /// All commands with their handlers. A command's index in the arrays is its row.
-final class CommandRegistry: Sendable {
+final class CommandRegistry: @unchecked Sendable {
     /// What is needed to dispatch a command. Unlike `Command`, it holds no strings and is cheap to copy.
     struct Row: Sendable {
         let arity: Int
@@ -11,6 +11,8 @@ final class CommandRegistry: Sendable {
         private(set) var traits: Traits
         /// True if the argument after the name is always the only key.
         let hasOneKey: Bool
+        /// From this feature level on, all calls are allowed.
+        let level: UInt16
         /// Its work can grow with the data.
         let mayBeSlow: Bool
         /// Copies of the flags that every command is checked for. Testing `flags` here takes a generic call.
@@ -61,7 +63,8 @@ final class CommandRegistry: Sendable {
 
     /// A command with subcommands is followed by those subcommands that key partitions execute.
     let commands: [Command]
-    let rows: ContiguousArray<Row>
+    /// Never freed, so that a connection can use them without counting references.
+    let rows: UnsafeBufferPointer<Row>
     /// The commands and categories that ACL rules can refer to.
     let catalog: CommandCatalog
     /// The number of each row in the catalog.
@@ -105,7 +108,9 @@ final class CommandRegistry: Sendable {
         }
         self.commands = commands
         self.names = names
-        self.rows = rows
+        let kept = UnsafeMutableBufferPointer<Row>.allocate(capacity: rows.count)
+        _ = kept.initialize(fromContentsOf: rows)
+        self.rows = UnsafeBufferPointer(kept)
         self.handlers = handlers
         self.subrows = subrows
         // Rules may name commands that only Redis has, such as `-debug`.
@@ -150,7 +155,7 @@ extension CommandRegistry.Row {
         flags = command.flags
         isBlocking = command.flags.contains(.blocking)
         isReadOnly = command.flags.contains(.readonly)
-        mayBeSlow = Array(command.name.utf8).withUnsafeBytes(KeyBatch.mayBeSlow)
+        mayBeSlow = KeyBatch.mayBeSlow(command: command.name)
         deadlineArguments =
             switch command.name {
             case "set": 5
@@ -164,13 +169,8 @@ extension CommandRegistry.Row {
             case .connection, .server, .cluster, .sentinel, .scripting: .other
             default: .cache
             }
-        if command.keys.count == 1, abs(command.arity) > 1, case .index(1) = command.keys[0].begin,
-            case .range(last: 0, _, _) = command.keys[0].find
-        {
-            hasOneKey = true
-        } else {
-            hasOneKey = false
-        }
+        hasOneKey = command.hasOneKey
+        level = command.hasLeveledArguments ? .max : command.level
         traits = own?.traits ?? .keys
         if !command.subcommands.isEmpty { traits.insert(.container) }
         if own == nil, command.keys.isEmpty, command.subcommands.isEmpty,

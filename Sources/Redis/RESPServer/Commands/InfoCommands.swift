@@ -56,7 +56,7 @@ private struct AwaitedKeys: Sendable {
 
     mutating func add(_ connection: RESPConnection) {
         guard let batch = connection.pipeline.blockedBatch, let call = batch.calls.first else { return }
-        let command = connection.registry.commands[Int(batch.rows[0])]
+        let command = connection.registry.commands[batch.rows[0]]
         for position in command.keyPositions(call) ?? [] where position.flags.contains(.access) {
             let key = [UInt8(connection.client.database)] + call[position.index]
             all.insert(key)

@@ -33,8 +33,8 @@ extension CommandContext {
         case "dbsize": reply.integer(replies.reduce(Int64(0)) { $0 &+ (ReplyScanner.integer($1) ?? 0) })
         case "keys":
             // There may be millions of keys, so they are forwarded without being parsed.
-            if replies.count == 1, reply.bytes.isEmpty { return reply.bytes = replies[0] }
-            reply.bytes.reserveCapacity(replies.reduce(32) { $0 + $1.count })
+            if replies.count == 1, reply.count == 0 { return reply.buffer = OutputBuffer(replies[0]) }
+            reply.buffer.reserve(replies.reduce(32) { $0 + $1.count })
             reply.array(replies.reduce(0) { $0 + $1.withUnsafeBytes { ReplyScanner.elementCount($0, at: 0) } })
             for bytes in replies { reply.raw(bytes.drop { $0 != UInt8(ascii: "\n") }.dropFirst()) }
         case "randomkey":

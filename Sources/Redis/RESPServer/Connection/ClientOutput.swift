@@ -1,4 +1,3 @@
-import FanOut
 import Primitives
 import RESP
 
@@ -14,7 +13,7 @@ struct ClientOutput {
     }
 
     /// What is written at the end of the turn, ahead of the messages in the connection's list.
-    private(set) var bytes: [UInt8] = []
+    private(set) var bytes = OutputBuffer()
     /// Messages that are held back until a reply is complete.
     private var held: [UInt8] = []
     private(set) var isHolding = false
@@ -29,29 +28,50 @@ struct ClientOutput {
     private var unread = (bytes: 0, since: Instant.zero)
     private var isSlow = false
 
+    /// Output of this size is not sent together with that of other connections, so it need not wait for them.
+    private static var long: Int { 16 << 10 }
+    /// Up to this size, the memory of long replies passes from one connection of a shard to the next.
+    static var sharedMax: Int { 256 << 10 }
+
+    var isLong: Bool { bytes.count >= ClientOutput.long }
+
+    @inline(__always) mutating func append(_ more: UnsafeRawBufferPointer) { bytes.append(more) }
+
     mutating func append(_ more: [UInt8]) {
         // Copying a reply of many megabytes would stall the shard's other connections.
-        if bytes.isEmpty, more.count > 64 << 10 { bytes = more } else { bytes.append(contentsOf: more) }
+        if bytes.isEmpty, more.count > 64 << 10 { bytes = OutputBuffer(more) } else { bytes.append(more) }
+    }
+
+    /// Long bytes are moved instead of copied. `more` must be emptied afterwards.
+    @inline(__always)
+    mutating func append(taking more: inout OutputBuffer) {
+        guard bytes.isEmpty, more.count >= ClientOutput.long else { return more.withUnsafeBytes { bytes.append($0) } }
+        swap(&bytes, &more)
     }
 
     mutating func append(integer: Int) {
         var writer = RESPWriter()
-        swap(&writer.bytes, &bytes)
+        swap(&writer.buffer, &bytes)
         writer.integer(integer)
-        swap(&writer.bytes, &bytes)
+        swap(&writer.buffer, &bytes)
     }
 
-    mutating func append(_ list: FrameList, of delivery: inout Delivery<PushFrame>) {
-        delivery.append(list, to: &bytes)
-    }
+    /// Returns what has to be written. `wasWritten` may get it back.
+    @inline(__always) mutating func take() -> OutputBuffer { exchange(&bytes, with: OutputBuffer()) }
 
-    /// Called once `bytes` has been handed to the stream.
-    mutating func wasWritten() {
-        bytes.removeAll(keepingCapacity: bytes.capacity <= 4096)
+    /// Keeps the memory of output that the stream has no reference to. Large memory becomes `spare` if that is smaller.
+    @inline(__always)
+    mutating func wasWritten(_ written: consuming OutputBuffer, spare: inout OutputBuffer) {
         if isWritable { pushedBytes = 0 }
+        written.truncate(to: 0)
+        if written.capacity <= 4096 {
+            if bytes.isEmpty { bytes = written }
+        } else if written.capacity > spare.capacity {
+            spare = written
+        }
     }
 
-    mutating func discard() { (bytes, held) = ([], []) }
+    mutating func discard() { (bytes, held) = (OutputBuffer(), []) }
 
     // MARK: CLIENT REPLY
 

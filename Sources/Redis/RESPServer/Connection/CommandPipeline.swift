@@ -89,6 +89,10 @@ struct CommandPipeline {
     var hasRest: Bool { stage == .cut }
     /// A command waits for the end of CLIENT PAUSE.
     var isSuspended: Bool { if case .pause = awaited { true } else { false } }
+    /// The number of commands in the transaction whose replies an EXEC waits for.
+    var transactionSize: Int? {
+        if stage == .alone, case .transaction(let queue) = awaited { queue.count } else { nil }
+    }
     /// The command that may block or has blocked.
     var ticket: KeyTicket? { blocker?.ticket }
 
@@ -179,35 +183,42 @@ struct CommandPipeline {
         builder.isFull(for: command.ranges, budget)
     }
 
-    /// The work of the command that was just gathered can grow with the data.
-    mutating func noteMayBeSlow() { builder.mayBeSlow = true }
-
     /// True if the gathered batch may be slow, and sending it early costs the pipeline no round trip.
     @inline(__always)
     func shouldEndBatch(_ budget: FlightBudget) -> Bool {
         builder.mayBeSlow && isGathering && (!builder.isReadOnly || writes > 0) && batches.count < budget.batches / 2
     }
 
-    /// `ticket` is 0 unless the batch is for a command that may block. `capacity` is the expected size in bytes.
-    mutating func beginBatch(partition: Int, ticket: UInt64, isRESP3: Bool, isResumable: Bool = false, capacity: Int) {
+    /// `capacity` is the expected size in bytes.
+    @inline(__always)
+    mutating func beginBatch(partition: Int, _ head: KeyBatch.Head, capacity: Int) {
         // Commands on two partitions only take effect in order if the first is answered before the second is sent.
-        assert(isIdle || stage == .logged && partition == self.partition && ticket == 0, "the batch was admitted")
-        builder.begin(
-            partition: partition,
-            ticket: ticket,
-            isRESP3: isRESP3,
-            isResumable: isResumable,
-            capacity: capacity
-        )
+        assert(isIdle || stage == .logged && partition == self.partition && head.ticket == 0, "the batch was admitted")
+        builder.begin(partition: partition, head, capacity: capacity)
     }
 
     @inline(__always)
-    mutating func gather(_ command: ParsedCommand, database: Int, writes: Bool, rules: ScriptRules? = nil) {
-        builder.add(command, database: database, writes: writes, rules: rules)
+    mutating func gather(
+        _ command: ParsedCommand,
+        database: Int,
+        writes: Bool,
+        mayBeSlow: Bool = false,
+        rules: EncodedArguments? = nil
+    ) {
+        builder.add(command, database: database, writes: writes, mayBeSlow: mayBeSlow, rules: rules)
     }
 
-    /// Called with a batch that was answered.
-    mutating func recycle(_ batch: Batch) { builder.recycle(batch) }
+    /// Returns the batch for the key commands of the current EXEC. See `BatchBuilder.single`.
+    mutating func transactionBatch(
+        _ exec: CurrentCommand,
+        partition: Int,
+        _ head: KeyBatch.Head,
+        writes: Bool,
+        at now: Instant,
+        _ write: (inout KeyBatchWriter) -> Void
+    ) -> Batch {
+        builder.single(exec.row, partition: partition, head, writes: writes, at: now, write)
+    }
 
     // MARK: Sending a batch
 
@@ -289,7 +300,7 @@ struct CommandPipeline {
     }
 
     /// Records that the batch just launched holds the key commands of this transaction.
-    mutating func awaitTransaction(_ queue: [Transaction.Queued]) {
+    mutating func awaitTransaction(_ queue: TransactionQueue) {
         assert(batches.count == 1 && blocker == nil, "a transaction is alone in flight")
         stage = .alone
         awaited = .transaction(queue)
@@ -316,7 +327,7 @@ struct CommandPipeline {
         /// Answer each of its commands with an error. Without a reason, the replies to reads were lost in a failover.
         case refuse(Batch, RequestError?)
         /// Continue the transaction with these replies to its key commands.
-        case transaction([Transaction.Queued], Batch, [UInt8])
+        case transaction(TransactionQueue, Batch, [UInt8])
         /// Write these replies. The command waits for a key, unless `takeServed` has its reply already.
         case block([UInt8])
         /// Close the connection, because a write's outcome is unknown. No reply is safer than a wrong one.
@@ -398,7 +409,7 @@ struct CommandPipeline {
         guard let reply = blocker.reply else { return .close }
         self.blocker = nil
         stage = .idle
-        return .reply(reply, row: Int(blocker.batch.rows[0]), ticket: blocker.ticket.number)
+        return .reply(reply, row: blocker.batch.rows[0], ticket: blocker.ticket.number)
     }
 
     // MARK: Batches and client-side caching

@@ -11,7 +11,7 @@ extension RESPConnection {
     /// Adds a command to the current batch. Returns false if the command must wait for earlier ones.
     func addToBatch(_ command: ParsedCommand) -> Bool {
         guard pipeline.admitKeys() else { return false }
-        let row = registry.rows[command.row]
+        let row = rows[command.row]
         var home = 0
         if listenerRole.routesByKey {
             switch listenerRole.route(of: command, readsReplicas: client.has(.readsReplicas)) {
@@ -26,7 +26,7 @@ extension RESPConnection {
             }
         }
         // Commands that may block are never this long.
-        if command.input.count > RESPConnection.longCommand, isLong(command.ranges.reduce(0) { $0 + $1.count }) {
+        if command.input.count > RESPConnection.longCommand, isLong(command.byteCount) {
             guard settle() else { return false }
             runLong(command.row, command.arguments, home)
             return true
@@ -46,23 +46,16 @@ extension RESPConnection {
         }
         if !pipeline.isGathering {
             // Reserves memory for all of the remaining input, because most of it goes into this batch.
-            let ticket = mayBlock ? shard.broker.nextTicket() : 0
-            pipeline.beginBatch(
-                partition: home,
-                ticket: ticket,
-                isRESP3: version >= 3,
-                isResumable: !mayBlock && resumesBatches,
-                capacity: command.input.count
-            )
+            let head = batchHead(ticket: mayBlock ? shard.broker.nextTicket() : 0)
+            pipeline.beginBatch(partition: home, head, capacity: command.input.count)
         }
-        let writes = row.traits.contains(.logged) && !listenerRole.isReadOnly
-        if row.traits.contains(.script) {
-            let rules = scriptRules(needsLimits: !pipeline.batchHasLimits)
-            pipeline.gather(command, database: client.database, writes: writes, rules: rules)
-        } else {
-            pipeline.gather(command, database: client.database, writes: writes)
-        }
-        if row.mayBeSlow { pipeline.noteMayBeSlow() }
+        pipeline.gather(
+            command,
+            database: client.database,
+            writes: row.traits.contains(.logged) && !listenerRole.isReadOnly,
+            mayBeSlow: row.mayBeSlow,
+            rules: row.traits.contains(.script) ? scriptRules(needsLimits: !pipeline.batchHasLimits) : nil
+        )
         if tracking.isOn {
             rememberReads(command.row, command.arguments)
             forgetChoice(command.row)
@@ -72,11 +65,24 @@ extension RESPConnection {
         return true
     }
 
+    /// A client that caches keys registers its reads before they are sent. An invalidation could use up a registration
+    /// while its read waits to be sent again, so its batches are not resumable.
+    @inline(__always)
+    func batchHead(ticket: UInt64) -> KeyBatch.Head {
+        let level = shard.broker.featureLevel
+        return KeyBatch.Head(
+            isRESP3: version >= 3,
+            isResumable: ticket == 0 && !tracking.isOn && level >= FeatureLevel.boundedReplies,
+            isBrief: level >= FeatureLevel.keyShortcuts,
+            ticket: ticket
+        )
+    }
+
     /// XREAD and XREADGROUP only block with the option BLOCK.
     private func asksToBlock(_ command: ParsedCommand) -> Bool {
-        guard registry.rows[command.row].traits.contains(.stream) else { return true }
+        guard rows[command.row].traits.contains(.stream) else { return true }
         for index in command.ranges.indices.dropFirst() {
-            let word = [UInt8](command[index].prefix(8))
+            let word = command[index].assumingMemoryBound(to: UInt8.self)
             if Call.equals(word, "block") { return true }
             if Call.equals(word, "streams") { return false }
         }
@@ -111,29 +117,59 @@ extension RESPConnection {
     }
 
     /// Executes a batch synchronously if this shard owns the keys and no other node is involved.
+    @inline(__always)
     private func runInline(_ batch: Batch) -> Bool {
-        let outcome =
-            if !batch.isReadOnly {
-                shard.broker.write(keyPartition: batch.partition, batch: batch.bytes)
-            } else if readsNearby {
-                shard.broker.readNearby(keyPartition: batch.partition, batch: batch.bytes)
-            } else {
-                shard.broker.read(keyPartition: batch.partition, batch: batch.bytes)
-            }
-        guard case .replied(let replies)? = outcome else {
-            if outcome == nil || batch.isReadOnly { return false }
+        guard batch.isReadOnly ? readInline(batch) : writeInline(batch) else { return false }
+        releaseInvalidations()
+        return true
+    }
+
+    @inline(__always)
+    private func readInline(_ batch: Batch) -> Bool {
+        let (shard, isNearby) = (shard, readsNearby)
+        var replies = exchange(&shard.replies, with: OutputBuffer())
+        defer {
+            replies.removeAll(keepingUpTo: ClientOutput.sharedMax)
+            if replies.capacity > shard.replies.capacity { swap(&replies, &shard.replies) }
+        }
+        let isAnswered = batch.bytes.withUnsafeBytes {
+            shard.broker.read(keyPartition: batch.partition, batch: $0, isNearby: isNearby, into: &replies)
+        }
+        guard isAnswered else { return false }
+        noteInline(batch)
+        guard replies.count <= ClientOutput.sharedMax, replies.withUnsafeBytes({ $0.last == UInt8(ascii: "\n") }) else {
+            answerInline(batch, with: replies.take())
+            return true
+        }
+        let answered = replies.withUnsafeBytes { account(batch, $0) }
+        answer(taking: &replies, commands: answered)
+        if answered < batch.rows.count { resume(batch, after: answered) }
+        return true
+    }
+
+    private func writeInline(_ batch: Batch) -> Bool {
+        guard let outcome = shard.broker.write(keyPartition: batch.partition, batch: batch.bytes) else { return false }
+        guard case .replied(let replies) = outcome else {
             // The log has an entry that this version cannot apply.
             closeOnUnknownOutcome()
             return true
         }
+        noteInline(batch)
+        answerInline(batch, with: replies)
+        return true
+    }
+
+    @inline(__always)
+    private func noteInline(_ batch: Batch) {
         if shard.broker.hasWork { shard.noteBrokerCall() }
         shard.readClock()
         shard.metrics.batches += 1
         if batch.isReadOnly { shard.metrics.batchesReadOnly += 1 }
+    }
+
+    private func answerInline(_ batch: Batch, with replies: [UInt8]) {
         shard.unread.memory.noteArrival(of: .replied(replies))
         answer(batch, with: replies)
-        releaseInvalidations()
-        return true
     }
 
     func send(_ batch: Batch, mayUseReplica: Bool = false) {
@@ -195,24 +231,24 @@ extension RESPConnection {
 
     private func answer(_ batch: Batch, with annotated: [UInt8]) {
         let replies = withoutNotes(annotated)
-        let answered = account(batch, replies)
+        let answered = replies.withUnsafeBytes { account(batch, $0) }
         if batch.ticket != 0 { shard.endTicket(batch.ticket) }
         answer(replies, commands: answered)
-        if answered < batch.rows.count { return resume(batch, after: answered) }
-        pipeline.recycle(batch)
+        if answered < batch.rows.count { resume(batch, after: answered) }
     }
 
     /// Answers every command of a batch that was not executed with the same error.
     func refuse(_ batch: Batch, _ text: String) {
         if batch.ticket != 0 { shard.endTicket(batch.ticket) }
         var writer = RESPWriter(version: version)
+        writer.error(text)
+        let error = writer.bytes
         for row in batch.rows {
-            writer.error(text)
-            shard.metrics.commands[Int(row)].rejected += 1
-            shard.metrics.countError(writer.bytes)
-            noteFailure(of: Int(row), writer.bytes)
+            shard.metrics.commands[row].rejected += 1
+            shard.metrics.countError(error)
+            noteFailure(of: row, error)
         }
-        answer(writer.bytes, commands: batch.rows.count)
+        answer(Array(repeatElement(error, count: batch.rows.count).joined()), commands: batch.rows.count)
         // A transaction that publishes holds back its client's messages.
         releaseMessages()
     }
@@ -243,29 +279,25 @@ extension RESPConnection {
     }
 
     /// Counts a batch's commands, and notes big keys and slow commands. Returns how many of them have replies.
-    private func account(_ batch: Batch, _ replies: [UInt8]) -> Int {
+    private func account(_ batch: Batch, _ replies: UnsafeRawBufferPointer) -> Int {
+        let (shard, count) = (shard, batch.rows.count)
         let total = (shard.now - batch.started).nanoseconds / 1000
-        let each = batch.rows.count == 1 ? total : total / UInt64(batch.rows.count)
-        let shortest = shard.settings.bigKeys.shortest
-        var large: [BigKeys.Reply] = []
-        let answered = replies.withUnsafeBytes { raw in
-            var start = 0
-            for (index, row) in batch.rows.enumerated() {
-                guard start < raw.count else { return index }
-                let end = index == batch.rows.count - 1 ? raw.count : ReplyScanner.end(raw, from: start) ?? raw.count
-                let reply = UnsafeRawBufferPointer(rebasing: raw[start..<end])
-                countKeyCommand(Int(row), microseconds: each, reply: reply)
-                if reply.count >= shortest {
-                    let elements = ReplyScanner.elementCount(reply, at: 0)
-                    if shard.settings.bigKeys.areReached(bytes: reply.count, elements: elements) {
-                        large.append((index, reply.count, elements))
-                    }
+        let each = count == 1 ? total : total / UInt64(count)
+        var large: [BigKeys.Reply]?
+        var (answered, start) = (0, 0)
+        while answered < count, start < replies.count {
+            let end = answered == count - 1 ? replies.count : ReplyScanner.end(replies, from: start) ?? replies.count
+            let reply = UnsafeRawBufferPointer(rebasing: replies[start..<end])
+            countKeyCommand(batch.rows[answered], microseconds: each, reply: reply)
+            if reply.count >= shard.settings.bigKeys.shortest {
+                let elements = ReplyScanner.elementCount(reply, at: 0)
+                if shard.settings.bigKeys.areReached(bytes: reply.count, elements: elements) {
+                    large = (large.take() ?? []) + [(answered, reply.count, elements)]
                 }
-                start = end
             }
-            return batch.rows.count
+            (answered, start) = (answered + 1, end)
         }
-        if !large.isEmpty { shard.noteBigKeys(in: batch, large, database: client.database, microseconds: each) }
+        if let large { shard.noteBigKeys(in: batch, large, database: client.database, microseconds: each) }
         let threshold = shard.settings.slowerThan
         guard threshold >= 0, each >= UInt64(threshold), batch.ticket == 0 else { return answered }
         for call in batch.calls.prefix(answered) { noteSlow(each, RESPConnection.shortened(call)) }
@@ -313,7 +345,7 @@ extension RESPConnection {
     func send(_ query: KeyQuery, to partitions: [Int], _ batch: [UInt8], isReadOnly: Bool) {
         for (index, partition) in partitions.enumerated() {
             let token = token(query.first + UInt64(index))
-            shard.broker.execute(token, keyPartition: partition, batch: batch, isReadOnly: isReadOnly)
+            shard.broker.execute(token, keyPartition: partition, batch: batch[...], isReadOnly: isReadOnly)
         }
         shard.noteBrokerCall()
         if partitions.isEmpty { query.finish() }

@@ -10,12 +10,16 @@ extension RESPConnection {
         if !bytes.isEmpty, beginOutput() { output.append(bytes) }
     }
 
+    func emit(_ bytes: UnsafeRawBufferPointer) {
+        if !bytes.isEmpty, beginOutput() { output.append(bytes) }
+    }
+
     /// Returns false if the connection takes no more output.
     private func beginOutput() -> Bool {
         guard isOpen else { return false }
         // Messages that are already listed for this connection in this turn come first.
         let list = shard.delivery.take(session.slot)
-        if !list.isEmpty { output.append(list, of: &shard.delivery) }
+        if !list.isEmpty { output.append(shard.delivery.joined(list)) }
         shard.delivery.mark(session.slot)
         return true
     }
@@ -32,10 +36,17 @@ extension RESPConnection {
         for _ in 0..<min(commands, 2) { output.passReply() }
     }
 
+    /// The same for replies in a buffer, which must be emptied afterwards.
+    @inline(__always)
+    func answer(taking replies: inout OutputBuffer, commands: Int) {
+        if output.wantsReply, !replies.isEmpty, beginOutput() { output.append(taking: &replies) }
+        for _ in 0..<min(commands, 2) { output.passReply() }
+    }
+
     /// Writes the complete reply to the current command.
     func flushReply() {
-        answer(reply.bytes, commands: 1)
-        reply.bytes.removeAll(keepingCapacity: reply.bytes.count <= 4096)
+        answer(taking: &reply.buffer, commands: 1)
+        reply.buffer.removeAll(keepingUpTo: 4096)
     }
 
     /// Writes an unsolicited push message, even if replies are turned off.
@@ -71,26 +82,37 @@ extension RESPConnection {
         guard isOpen else { return }
         let list = shard.delivery.take(session.slot)
         let size = output.bytes.count + shard.delivery.bytes(of: list)
-        guard size > 0 else { return }
+        guard size > 0, !list.isEmpty || !waitsForExec(size) else { return }
         shard.metrics.largestOutput = max(shard.metrics.largestOutput, size)
         if !output.isWritable || size > 1 << 20, isOverLimit(adding: size) { return closeSlow() }
         shard.metrics.bytesOut &+= UInt64(size)
         shard.metrics.flushes += 1
-        if list.isEmpty {
-            stream.send(output.bytes)
-        } else {
-            if !output.bytes.isEmpty { stream.write(output.bytes) }
+        var bytes = output.take()
+        let capacity = bytes.capacity
+        if !list.isEmpty {
+            if !bytes.isEmpty { stream.write(bytes.take()) }
             stream.write(shard.delivery.joined(list))
             stream.flush()
+        } else if capacity > ClientOutput.sharedMax {
+            stream.send(bytes.take())
+        } else {
+            bytes.withUnsafeBytes { stream.send(copying: $0) }
         }
-        let capacity = output.bytes.capacity
-        output.wasWritten()
+        output.wasWritten(bytes, spare: &shard.replies)
         // Listeners share their messages, and have limits of their own.
         if !output.isWritable, isOpen, !isSubscriber, !client.has(.monitor) {
             shard.unread.note(id, queued: stream.queuedBytes, written: size, capacity: capacity, at: shard.now)
         }
         finishIfEnded()
         if pipeline.isHoldingBack || pipeline.hasRest { proceed() }
+    }
+
+    /// True if the output only confirms the queued commands of an EXEC that is running. A client that has sent them
+    /// together needs nothing before its reply, and would wake up twice.
+    @inline(__always)
+    private func waitsForExec(_ size: Int) -> Bool {
+        guard !pipeline.isIdle, let commands = pipeline.transactionSize else { return false }
+        return size == "+OK\r\n".utf8.count + commands * "+QUEUED\r\n".utf8.count && size <= 4096 && !tracking.isOn
     }
 
     func writabilityChanged(_ isWritable: Bool) {

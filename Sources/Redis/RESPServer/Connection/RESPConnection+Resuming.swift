@@ -5,10 +5,6 @@ import Primitives
 /// Pipelines with long replies. The owner answers the first commands of a batch, and the connection sends the rest
 /// again when the client has read those replies. See `ReplyAllowance`.
 extension RESPConnection {
-    /// A client that caches keys registers its reads before they are sent. An invalidation could use up a registration
-    /// while its read waits to be sent again.
-    var resumesBatches: Bool { !tracking.isOn && shard.broker.featureLevel >= FeatureLevel.boundedReplies }
-
     private static let overtaken =
         "ERR replies too long: earlier commands of this pipeline have returned more than the node's memory allows at "
         + "once. This command was not executed. Send long reads separately from writes"
@@ -19,20 +15,20 @@ extension RESPConnection {
             preconditionFailure("a connection can decode its own batch")
         }
         decoded.items.removeFirst(answered)
-        let rows = Array(batch.rows.dropFirst(answered))
+        let left = BatchRows(batch.rows.dropFirst(answered))
         // The first script of a batch carries the channel limits for all others.
-        if let first = rows.firstIndex(where: { registry.rows[Int($0)].traits.contains(.script) }),
+        if let first = left.firstIndex(where: { rows[$0].traits.contains(.script) }),
             case .command(let database, let arguments) = decoded.items[first]
         {
-            let wrapped = withScriptRules(Int(rows[first]), ScriptCaller.plain(arguments))
+            let wrapped = withScriptRules(left[first], ScriptCaller.plain(arguments))
             decoded.items[first] = .command(database: database, arguments: wrapped)
         }
         let rest = Batch(
-            rows: rows,
-            bytes: decoded.encoded(),
+            rows: left,
+            bytes: decoded.encoded()[...],
             partition: batch.partition,
             ticket: 0,
-            isReadOnly: batch.isReadOnly || !rows.contains { registry.rows[Int($0)].traits.contains(.logged) },
+            isReadOnly: batch.isReadOnly || !left.contains { rows[$0].traits.contains(.logged) },
             started: shard.now
         )
         if !pipeline.keep(rest: rest) { refuse(rest, RESPConnection.overtaken) }

@@ -18,7 +18,7 @@ extension RESPConnection {
     }
 
     func forgetTransaction() {
-        transaction.take()
+        transaction.end()
         dropParts()
     }
 
@@ -28,33 +28,41 @@ extension RESPConnection {
     }
 
     /// Queues a command of a transaction.
-    func enqueue(_ row: Int, _ arguments: [[UInt8]]) {
-        let isKeys = registry.rows[row].traits.contains(.keys)
-        let size = Transaction.size(of: arguments)
+    func enqueue(_ command: ParsedCommand) {
+        let isKeys = rows[command.row].traits.contains(.keys)
+        let size = Transaction.size(bytes: command.byteCount, arguments: command.ranges.count)
         let isLong = isKeys && isLong(size, inTransaction: true)
-        if let error = refusalInTransaction(row, arguments, size: isLong ? 0 : size) {
-            _ = refuse(row, error)
+        if let error = refusalInTransaction(command, size: isLong ? 0 : size) {
+            _ = refuse(command.row, error)
             return
         }
-        if isLong { return enqueueLong(row, arguments) }
-        transaction.add(Transaction.Queued(row: row, arguments: arguments, isKeys: isKeys))
-        reply.simple("QUEUED")
-        flushReply()
+        if isLong { return enqueueLong(command.row, command.arguments) }
+        transaction.add(command, isKeys: isKeys, size: size)
+        answer(RESPConnection.queued, commands: 1)
     }
+
+    private static let queued: [UInt8] = Array("+QUEUED\r\n".utf8)
 
     static func notInTransaction(_ name: String) -> String { "ERR Command '\(name)' not allowed inside a transaction" }
 
-    private func refusalInTransaction(_ row: Int, _ arguments: [[UInt8]], size: Int) -> String? {
-        if registry.rows[row].flags.contains(.noMulti) {
+    private func refusalInTransaction(_ command: ParsedCommand, size: Int) -> String? {
+        let row = command.row
+        if rows[row].flags.contains(.noMulti) {
             return RESPConnection.notInTransaction(registry.commands[row].name)
         }
-        guard transaction.hasCapacity(for: size, settings) else {
+        guard
+            transaction.hasCapacity(
+                for: size,
+                commands: shard.settings.transactionCommands,
+                bytes: shard.settings.transactionBytes
+            )
+        else {
             return "ERR transaction too large: the limits are \(settings.transactionCommands) commands and "
                 + "\(settings.transactionBytes) bytes"
         }
-        guard registry.rows[row].traits.contains(.keys), case .refused(let text) = route(row, arguments) else {
-            return nil
-        }
+        guard rows[row].traits.contains(.keys), listenerRole.routesByKey,
+            case .refused(let text) = listenerRole.route(of: command, readsReplicas: client.has(.readsReplicas))
+        else { return nil }
         return text
     }
 
@@ -69,18 +77,16 @@ extension RESPConnection {
         transaction.beginLongCommand()
         let user = client.user
         sendParts(of: withScriptRules(row, arguments), to: home) { run in
-            self.transaction.add(
-                Transaction.Queued(row: row, arguments: short, isKeys: true, run: run, user: user, route: route)
-            )
+            self.transaction.addLong(row, short, TransactionQueue.Substitute(arguments: run, staged: (user, route)))
             self.reply.simple("QUEUED")
             self.flushReply()
             self.proceed()
         }
     }
 
-    private func route(_ row: Int, _ arguments: [[UInt8]]) -> ListenerRole.Route {
+    private func route(_ row: Int, _ arguments: @autoclosure () -> [[UInt8]]) -> ListenerRole.Route {
         guard listenerRole.routesByKey else { return .partition(0, slot: nil) }
-        return listenerRole.route(row, arguments, readsReplicas: client.has(.readsReplicas))
+        return listenerRole.route(row, arguments(), readsReplicas: client.has(.readsReplicas))
     }
 
     // MARK: WATCH
@@ -144,18 +150,16 @@ extension RESPConnection {
 
     func execute() {
         guard transaction.isOpen else { return fail("ERR EXEC without MULTI") }
-        let refusal = permissionError(transaction)
-        let transaction = transaction.take()
+        let (queue, watched, isRefused) = (transaction.queue, transaction.watches, transaction.isRefused)
+        let refusal = isRefused ? nil : permissionError(queue)
+        transaction.end()
         // No parts are left if the transaction was sent, because the key partition then owns them.
         defer { dropParts() }
-        let watched = transaction.watches
-        if transaction.isRefused {
-            return fail("EXECABORT Transaction discarded because of previous errors.")
-        }
+        if isRefused { return fail("EXECABORT Transaction discarded because of previous errors.") }
         if let refusal { return fail("EXECABORT Transaction discarded because of: \(refusal)") }
         var home: (partition: Int, slot: UInt32?)?
-        for queued in transaction.queue where queued.isKeys {
-            switch queued.route ?? route(queued.row, queued.arguments) {
+        for (index, queued) in queue.commands.enumerated() where queued.isKeys && listenerRole.routesByKey {
+            switch queue.substitute(at: index)?.staged?.route ?? route(queued.row, queue.arguments(at: index)) {
             case .partition(let partition, let slot):
                 guard let slot else { continue }
                 if let known = home, known.partition != partition || listenerRole.kind == .cluster && known.slot != slot
@@ -176,86 +180,120 @@ extension RESPConnection {
         guard watched.allSatisfy({ $0.partition == partition }) else {
             return fail(ListenerRole.crossSlot)
         }
-        runTransaction(transaction.queue, watched, partition)
+        runTransaction(queue, watched, partition)
     }
 
     /// The user's rules may have changed since the commands were queued.
-    private func permissionError(_ transaction: Transaction) -> String? {
+    private func permissionError(_ queue: TransactionQueue) -> String? {
         // A long script was staged together with the rules at that time.
-        if transaction.queue.contains(where: { $0.run != nil && $0.user !== client.user }) {
+        if !queue.substitutes.isEmpty, queue.substitutes.values.contains(where: { $0.staged?.user !== client.user }) {
             return "ERR the user's permissions have changed since MULTI: try again"
         }
-        guard !client.user.allowsEverything, !transaction.isRefused else { return nil }
-        return transaction.queue.lazy.compactMap { queued in
-            self.permissionError(self.registry.container(of: queued.row), queued.arguments)
-        }.first
-    }
-
-    private func runTransaction(_ asQueued: [Transaction.Queued], _ watched: [WatchedKey], _ partition: Int) {
-        var commands: [(database: Int, arguments: [[UInt8]])] = []
-        var current = client.database
-        let isReadOnly = !asQueued.contains { queued in
-            let isLogged = registry.rows[queued.row].traits.contains(.logged) && !listenerRole.isReadOnly
-            return queued.isKeys && (isLogged || queued.run != nil)
-        }
-        for queued in asQueued where queued.isKeys && isAudited(queued.row) { audit(queued.row, queued.arguments) }
-        let queue = isReadOnly ? asQueued : asQueued.map(forwardedByKeys)
-        for queued in queue {
-            if queued.isKeys {
-                commands.append((current, queued.run ?? withScriptRules(queued.row, queued.arguments)))
-            } else if registry.commands[queued.row].name == "select",
-                let number = databaseNumber(queued.arguments[1])
-            {
-                current = number
+        guard !client.user.allowsEverything else { return nil }
+        for (index, queued) in queue.commands.enumerated() {
+            if let error = permissionError(registry.container(of: queued.row), queue.arguments(at: index)) {
+                return error
             }
         }
-        if commands.isEmpty, watched.isEmpty { return beginMixedTransaction(queue, keyReplies: []) }
-        var sent = KeyBatch(kind: .commands)
-        sent.isRESP3 = version >= 3
-        sent.isResumable = resumesBatches
-        sent.items = [.transaction(watches: watched.map(\.watch), commands: commands)]
-        _ = pipeline.takeParts()
-        let rows = [UInt16(currentCommand.row)]
-        send(
-            Batch(
-                rows: rows,
-                bytes: sent.encoded(),
-                partition: partition,
-                ticket: 0,
-                isReadOnly: isReadOnly,
-                started: shard.now
-            )
-        )
-        pipeline.awaitTransaction(queue)
-        // It is safe to track the reads after sending, because no change can be reported within this turn.
-        if tracking.isOn { for queued in queue where queued.isKeys { rememberReads(queued.row, queued.arguments) } }
+        return nil
     }
 
-    func transactionAnswered(_ queue: [Transaction.Queued], _ bytes: [UInt8], since started: Instant) {
-        guard let elements = ReplyScanner.elements(bytes) else {
+    private func runTransaction(_ asQueued: TransactionQueue, _ watched: [WatchedKey], _ partition: Int) {
+        var queue = asQueued
+        var (writes, mayBeSlow) = (!queue.substitutes.isEmpty, !queue.substitutes.isEmpty)
+        var count = 0
+        for (index, queued) in queue.commands.enumerated() where queued.isKeys {
+            count += 1
+            writes = writes || rows[queued.row].traits.contains(.logged) && !listenerRole.isReadOnly
+            mayBeSlow = mayBeSlow || rows[queued.row].mayBeSlow
+            if isAudited(queued.row) { audit(queued.row, queue.arguments(at: index)) }
+        }
+        if writes, count < queue.count {
+            for (index, queued) in asQueued.commands.enumerated() where !queued.isKeys {
+                guard let run = forwardedByKeys(queued.row, queue.arguments(at: index)) else { continue }
+                queue.substitute(run, at: index)
+                count += 1
+            }
+        }
+        if count == 0, watched.isEmpty { return beginMixedTransaction(queue, keyReplies: []) }
+        var head = batchHead(ticket: 0)
+        if mayBeSlow { head.isBrief = false }
+        let rules = mayBeSlow ? scriptRules(needsLimits: true) : nil
+        let databases = count == queue.count ? [] : databases(of: queue)
+        let (rows, database) = (rows, client.database)
+        _ = pipeline.takeParts()
+        let batch = pipeline.transactionBatch(currentCommand, partition: partition, head, writes: writes, at: shard.now)
+        {
+            writer in
+            writer.transaction(watches: watched.isEmpty ? [] : watched.map(\.watch), commands: count)
+            for (index, queued) in queue.commands.enumerated() where queued.isKeys {
+                let database = databases.isEmpty ? database : databases[index]
+                if let substitute = queue.substitute(at: index) {
+                    let encoded = EncodedArguments(substitute.arguments)
+                    writer.member(database: database, leading: encoded, count: 0, .init(start: nil, count: 0))
+                } else {
+                    let leading = rows[queued.row].traits.contains(.script) ? rules : nil
+                    queue.withBytes(at: index) {
+                        writer.member(database: database, leading: leading, count: queued.argumentCount, $0)
+                    }
+                }
+            }
+        }
+        send(batch)
+        pipeline.awaitTransaction(queue)
+        // It is safe to track the reads after sending, because no change can be reported within this turn.
+        guard tracking.isOn else { return }
+        for (index, queued) in queue.commands.enumerated() where queued.isKeys {
+            rememberReads(queued.row, queue.arguments(at: index))
+        }
+    }
+
+    /// The database of each command, as the transaction's SELECTs change it.
+    private func databases(of queue: TransactionQueue) -> [Int] {
+        var current = client.database
+        return queue.commands.enumerated().map { index, queued in
+            if !queued.isKeys, registry.commands[queued.row].name == "select" {
+                current = databaseNumber(queue.arguments(at: index)[1]) ?? current
+            }
+            return current
+        }
+    }
+
+    func transactionAnswered(_ queue: TransactionQueue, _ bytes: [UInt8], since started: Instant) {
+        guard bytes.withUnsafeBytes({ account(queue, $0, since: started) }) else {
             // A watched key has changed.
             reply.raw(bytes)
             return completeCommand()
         }
-
-        let each = (shard.now - started).nanoseconds / 1000 / UInt64(max(1, elements.count))
-        var next = 0
-        for queued in queue where queued.isKeys && next < elements.count {
-            if shard.isMonitored { feedMonitors(queued.row, queued.arguments) }
-            countKeyCommand(queued.row, microseconds: each, reply: bytes[elements[next]])
-            noteSlow(each, RESPConnection.shortened(queued.arguments))
-            count(queued.row)
-            next += 1
+        guard queue.commands.allSatisfy(\.isKeys) else {
+            let elements = ReplyScanner.elements(bytes) ?? []
+            return beginMixedTransaction(queue, keyReplies: elements.map { Array(bytes[$0]) })
         }
-        if queue.allSatisfy(\.isKeys) {
-            if reply.count == 0, bytes.count > 64 << 10 { reply.bytes = bytes } else { reply.raw(bytes) }
-            completeCommand()
-        } else {
-            beginMixedTransaction(queue, keyReplies: elements.map { Array(bytes[$0]) })
-        }
+        if reply.count == 0, bytes.count > 64 << 10 { reply.buffer = OutputBuffer(bytes) } else { reply.raw(bytes) }
+        completeCommand()
     }
 
-    private func beginMixedTransaction(_ queue: [Transaction.Queued], keyReplies: [[UInt8]]) {
+    /// Counts the key commands of a transaction, and shows them to monitors. Returns false if it was not executed.
+    private func account(_ queue: TransactionQueue, _ replies: UnsafeRawBufferPointer, since started: Instant) -> Bool {
+        guard var (start, left) = ReplyScanner.firstElement(replies) else { return false }
+        let each = (shard.now - started).nanoseconds / 1000 / UInt64(max(1, left))
+        for (index, queued) in queue.commands.enumerated() where queued.isKeys && left > 0 {
+            left -= 1
+            let end = left == 0 ? replies.count : ReplyScanner.end(replies, from: start) ?? replies.count
+            if shard.isMonitored { feedMonitors(queued.row, queue.arguments(at: index)) }
+            countKeyCommand(
+                queued.row,
+                microseconds: each,
+                reply: UnsafeRawBufferPointer(rebasing: replies[start..<end])
+            )
+            noteSlow(each, RESPConnection.shortened(queue.arguments(at: index)))
+            count(queued.row)
+            start = end
+        }
+        return true
+    }
+
+    private func beginMixedTransaction(_ queue: TransactionQueue, keyReplies: [[UInt8]]) {
         reply.array(queue.count)
         holdMessages()
         mixedTransaction = MixedTransaction(queue, keyReplies: keyReplies, exec: currentCommand)
@@ -266,7 +304,7 @@ extension RESPConnection {
     private func mayFollowPublishes(_ mixed: MixedTransaction) -> Bool {
         guard pipeline.isPublishing, let row = mixed.nextRow(toRunAt: reply.count, within: shard.unread.memory.limit)
         else { return false }
-        return registry.rows[row].traits.contains(.publish) && pipeline.admitPublish(holdsMessages: false, shard.budget)
+        return rows[row].traits.contains(.publish) && pipeline.admitPublish(holdsMessages: false, shard.budget)
     }
 
     /// Runs the transaction's commands until one must wait. Called again when that command has its reply.
@@ -278,7 +316,7 @@ extension RESPConnection {
                 case .reply(let bytes): reply.raw(bytes)
                 case .run where mixed.ownBytes > shard.unread.memory.limit:
                     fail("ERR reply too long: the transaction has reached its limit. This command was not executed")
-                case .run(let command): run(command.row, command.arguments)
+                case .run(let row, let arguments): run(row, arguments)
                 case .finish(let exec):
                     mixedTransaction = nil
                     currentCommand = exec

@@ -20,6 +20,8 @@ final class RESPConnection: ByteStreamHandler {
     let stream: any ByteStreamOutput
     let session: SessionID
     let listenerRole: ListenerRole
+    /// Those of the `CommandRegistry`.
+    let rows: UnsafeBufferPointer<CommandRegistry.Row>
 
     var client: RESPClientState
     var pipeline = CommandPipeline()
@@ -58,6 +60,7 @@ final class RESPConnection: ByteStreamHandler {
         self.stream = stream
         self.session = session
         self.listenerRole = listenerRole
+        rows = shard.registry.rows
         self.client = client
     }
 
@@ -96,7 +99,7 @@ final class RESPConnection: ByteStreamHandler {
         shard.metrics.bytesIn &+= UInt64(consumed)
         // The rest of an incomplete command is read, whatever is in flight.
         if isOpen, isHeldBack, pipeline.holdBack() { stream.pauseReading() }
-        if pipeline.hasRest { sendRestSoon() }
+        if pipeline.hasRest { sendRestSoon() } else if output.isLong, !pipeline.isHoldingBack { flush() }
         shard.finishInput()
         return consumed
     }
@@ -124,9 +127,9 @@ final class RESPConnection: ByteStreamHandler {
                 case .command(let consumed) = try parser.parse(bytes, limits: limits, isAuthenticated: isAuthenticated)
             else { return .incomplete }
             if parser.arguments.isEmpty { return .taken(consumed) }
-            let isTaken =
-                parser.isInline
-                ? parser.inline.withUnsafeBytes { dispatch($0) } : dispatch(bytes)
+            let isTaken = parser.arguments.withUnsafeBufferPointer { ranges in
+                parser.isInline ? parser.inline.withUnsafeBytes { dispatch($0, ranges) } : dispatch(bytes, ranges)
+            }
             return isTaken ? .taken(consumed) : .heldBack
         } catch {
             // Earlier commands are answered first.
@@ -166,27 +169,29 @@ final class RESPConnection: ByteStreamHandler {
 
     // MARK: Dispatch
 
-    /// Returns false if the command in `parser.arguments` was not taken. It is then offered again.
-    private func dispatch(_ input: UnsafeRawBufferPointer) -> Bool {
-        let ranges = parser.arguments
-        guard let called = registry.find(UnsafeRawBufferPointer(rebasing: input[ranges[0]])), listenerRole.shows(called)
+    private typealias Ranges = UnsafeBufferPointer<Range<Int>>
+
+    /// Returns false if the command with these arguments was not taken. It is then offered again.
+    private func dispatch(_ input: UnsafeRawBufferPointer, _ ranges: Ranges) -> Bool {
+        guard let called = registry.find(UnsafeRawBufferPointer(rebasing: input[ranges[0]])),
+            listenerRole.shows(rows[called].traits)
         else {
             return refuse(nil, unknownCommand(input, ranges))
         }
-        guard registry.rows[called].accepts(argumentCount: ranges.count) else {
+        guard rows[called].accepts(argumentCount: ranges.count) else {
             return refuse(called, "ERR wrong number of arguments for '\(registry.commands[called].name)' command")
         }
         var row = called
-        if registry.rows[called].traits.contains(.container) {
+        if rows[called].traits.contains(.container) {
             if let error = subcommandError(called, input, ranges) { return refuse(called, error) }
             row = registry.effective(called, ranges.count > 1 ? [UInt8](input[ranges[1]].prefix(64)) : nil)
         }
         let command = ParsedCommand(row: row, input: input, ranges: ranges)
-        let traits = registry.rows[row].traits
+        let traits = rows[row].traits
         if traits.contains(.leveled) || listenerRole.isReadOnly, let error = listenerRole.refusal(of: command) {
             return refuse(called, error)
         }
-        if !client.isAuthenticated, !registry.rows[called].flags.contains(.noAuth) {
+        if !client.isAuthenticated, !rows[called].flags.contains(.noAuth) {
             guard settle() else { return false }
             note(.credentials, "sent \(registry.commands[called].name.uppercased()) before AUTH")
             return refuse(called, "NOAUTH Authentication required.")
@@ -208,19 +213,19 @@ final class RESPConnection: ByteStreamHandler {
         }
         if transaction.isOpen, !traits.contains(.immediate) {
             guard settle() else { return false }
-            enqueue(row, command.arguments)
+            enqueue(command)
             return true
         }
         if shard.pause != nil, isPaused(row) { return waitForPause() }
         if traits.contains(.keys) { return addToBatch(command) }
         if traits.contains(.publish) { return takePublish(command) }
         guard settle() else { return false }
-        run(row, command.arguments)
+        run(row, ranges.count == 1 ? shard.bareArguments(of: command) : command.arguments)
         return true
     }
 
     /// For a Redis command that is deliberately unsupported, the error gives the reason.
-    private func unknownCommand(_ input: UnsafeRawBufferPointer, _ ranges: [Range<Int>]) -> String {
+    private func unknownCommand(_ input: UnsafeRawBufferPointer, _ ranges: Ranges) -> String {
         let name = String(decoding: input[ranges[0]].prefix(128), as: UTF8.self)
         if let refusal = ServerCommands.refused[name.lowercased()] {
             if transaction.isOpen, !refusal.mayQueue {
@@ -235,7 +240,7 @@ final class RESPConnection: ByteStreamHandler {
         return "ERR unknown command '\(name)', with args beginning with: \(shown)"
     }
 
-    private func subcommandError(_ row: Int, _ input: UnsafeRawBufferPointer, _ ranges: [Range<Int>]) -> String? {
+    private func subcommandError(_ row: Int, _ input: UnsafeRawBufferPointer, _ ranges: Ranges) -> String? {
         guard ranges.count > 1 else { return nil }
         let container = registry.commands[row].name
         let name = [UInt8](input[ranges[1]].prefix(128))
@@ -251,9 +256,9 @@ final class RESPConnection: ByteStreamHandler {
 
     private func isPaused(_ row: Int) -> Bool {
         if transaction.isOpen, registry.commands[row].name == "exec" {
-            return transaction.queue.contains { shard.isPaused(registry.rows[$0.row].traits) }
+            return transaction.queue.commands.contains { shard.isPaused(rows[$0.row].traits) }
         }
-        return shard.isPaused(registry.rows[row].traits)
+        return shard.isPaused(rows[row].traits)
     }
 
     private func waitForPause() -> Bool {
@@ -292,7 +297,14 @@ final class RESPConnection: ByteStreamHandler {
 
     func count(_ row: Int) {
         shard.metrics.commandsTotal &+= 1
-        shard.metrics.commandsByUse[registry.rows[row].use.rawValue] &+= 1
+        shard.metrics.commandsByUse[rows[row].use.rawValue] &+= 1
+    }
+
+    /// Counts a command that has run, and whose reply begins at `mark`.
+    func count(_ row: Int, microseconds: UInt64, replyAt mark: Int) {
+        reply.buffer.withUnsafeBytes {
+            _ = shard.metrics.count(row, microseconds: microseconds, reply: $0.dropFirst(mark))
+        }
     }
 
     // MARK: Commands that run alone
@@ -308,7 +320,7 @@ final class RESPConnection: ByteStreamHandler {
 
     func begin(_ row: Int, _ arguments: [[UInt8]]) {
         currentCommand = CurrentCommand(row: row, started: shard.loop.now, arguments: arguments)
-        if registry.rows[row].traits.contains(.container), arguments.count > 1 {
+        if rows[row].traits.contains(.container), arguments.count > 1 {
             client.recordCommand(row, subcommand: arguments[1])
         } else {
             client.recordCommand(row)
@@ -328,7 +340,7 @@ final class RESPConnection: ByteStreamHandler {
     private func finishCommand() {
         let mark = mixedTransaction?.mark ?? 0
         let microseconds = (shard.loop.now - currentCommand.started).nanoseconds / 1000
-        shard.metrics.count(currentCommand.row, microseconds: microseconds, reply: reply.bytes.dropFirst(mark))
+        count(currentCommand.row, microseconds: microseconds, replyAt: mark)
         noteSlow(microseconds, RESPConnection.shortened(currentCommand.arguments))
         if shard.isMonitored, registry.commands[currentCommand.row].name == "exec" {
             feedMonitors(currentCommand.row, currentCommand.arguments)
@@ -465,7 +477,7 @@ final class RESPConnection: ByteStreamHandler {
         let wasHoldingBack = pipeline.isHoldingBack
         pipeline.close(&shard.budget)
         if wasHoldingBack { stream.resumeReading() }
-        transaction.take()
+        transaction = Transaction()
         mixedTransaction = nil
         output.discard()
         shard.remove(self)

@@ -40,12 +40,15 @@ enum ReplyScanner {
 
     /// The elements of the array or set that `bytes` contains. Nil if it contains a null or anything else.
     static func elements(_ bytes: [UInt8]) -> [Range<Int>]? {
-        bytes.withUnsafeBytes { raw in
-            guard let first = raw.first, first == UInt8(ascii: "*") || first == UInt8(ascii: "~"),
-                let line = lineEnd(raw, 0), let number = count(raw, 1, line), number >= 0
-            else { return nil }
-            return split(raw, from: line + 2)
-        }
+        bytes.withUnsafeBytes { raw in firstElement(raw).map { split(raw, from: $0.start) } }
+    }
+
+    /// Where the elements of an array or set begin, and their number. Nil for a null or anything else.
+    static func firstElement(_ bytes: UnsafeRawBufferPointer) -> (start: Int, count: Int)? {
+        guard let first = bytes.first, first == UInt8(ascii: "*") || first == UInt8(ascii: "~"),
+            let line = lineEnd(bytes, 0), let number = count(bytes, 1, line), number >= 0
+        else { return nil }
+        return (line + 2, number)
     }
 
     /// The number of elements of the reply at `start`, or 0 if it has none. A pair of a map counts as two, as in RESP2.

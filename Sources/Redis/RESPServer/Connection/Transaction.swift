@@ -9,22 +9,10 @@ struct WatchedKey {
 
 /// What a connection keeps for its next EXEC: the keys of WATCH, and the commands since MULTI.
 struct Transaction {
-    struct Queued {
-        var row: Int
-        var arguments: [[UInt8]]
-        /// True if a key partition executes it, false if the shard does.
-        var isKeys: Bool
-        /// What the key partition runs instead: the staged parts of a long command, whose `arguments` then omit the
-        /// long ones, or a PUBLISH.
-        var run: [[UInt8]]?
-        /// The user whose rules were staged with `run`.
-        var user: RedisUser?
-        var route: ListenerRole.Route?
-    }
-
     /// True between MULTI and EXEC.
     private(set) var isOpen = false
-    private(set) var queue: [Queued] = []
+    /// Between transactions, the last one's if it was small, so that the next one can use its memory.
+    private(set) var queue = TransactionQueue()
     /// The size of the queue.
     private(set) var bytes = 0
     private(set) var watches: [WatchedKey] = []
@@ -37,7 +25,7 @@ struct Transaction {
     /// True if a command was refused. EXEC then executes nothing.
     var isRefused: Bool { hasRefusal || lacksLongCommand }
 
-    static func size(of arguments: [[UInt8]]) -> Int { arguments.reduce(0) { $0 + $1.count + 16 } }
+    static func size(bytes: Int, arguments: Int) -> Int { bytes + 16 * arguments }
 
     func isWatching(_ key: [UInt8], in database: Int) -> Bool { watchedKeys[database]?.contains(key) ?? false }
 
@@ -49,16 +37,18 @@ struct Transaction {
     mutating func unwatch() { (watches, watchedKeys) = ([], [:]) }
 
     mutating func open() {
-        assert(!isOpen && queue.isEmpty, "transactions are not nested")
-        queue.reserveCapacity(4)
+        assert(!isOpen, "transactions are not nested")
+        queue.removeAll()
         isOpen = true
     }
 
     /// Records that a command was refused. Outside of a transaction, that has no consequences.
     mutating func refuse() { if isOpen { hasRefusal = true } }
 
-    func hasCapacity(for size: Int, _ settings: RESPSettings) -> Bool {
-        queue.count < settings.transactionCommands && bytes + size <= settings.transactionBytes
+    /// The limits are those of `RESPSettings`.
+    @inline(__always)
+    func hasCapacity(for size: Int, commands: Int, bytes limit: Int) -> Bool {
+        queue.count < commands && bytes + size <= limit
     }
 
     mutating func beginLongCommand() {
@@ -66,18 +56,25 @@ struct Transaction {
         lacksLongCommand = true
     }
 
-    mutating func add(_ command: Queued) {
+    mutating func add(_ command: ParsedCommand, isKeys: Bool, size: Int) {
         assert(isOpen, "commands are queued after MULTI")
-        queue.append(command)
-        bytes += Transaction.size(of: command.arguments)
-        if command.run != nil { lacksLongCommand = false }
+        queue.add(command, isKeys: isKeys)
+        bytes += size
     }
 
-    /// Ends the transaction and all watches, and returns them.
-    @discardableResult
-    mutating func take() -> Transaction {
-        defer { self = Transaction() }
-        return self
+    /// See `TransactionQueue.add`.
+    mutating func addLong(_ row: Int, _ arguments: [[UInt8]], _ substitute: TransactionQueue.Substitute) {
+        assert(isOpen, "commands are queued after MULTI")
+        queue.add(row, arguments, substitute)
+        bytes += Transaction.size(bytes: arguments.reduce(0) { $0 + $1.count }, arguments: arguments.count)
+        lacksLongCommand = false
+    }
+
+    /// Ends the transaction and all watches.
+    mutating func end() {
+        (isOpen, bytes, hasRefusal, lacksLongCommand) = (false, 0, false, false)
+        if !queue.isSmall { queue = TransactionQueue() }
+        if !watches.isEmpty { unwatch() }
     }
 }
 
@@ -88,12 +85,13 @@ final class MixedTransaction {
     enum Step {
         /// Write the reply to a command on keys.
         case reply([UInt8])
-        case run(Transaction.Queued)
+        case run(row: Int, arguments: [[UInt8]])
         /// Complete this EXEC.
         case finish(CurrentCommand)
     }
 
-    private var queue: ArraySlice<Transaction.Queued>
+    private let queue: TransactionQueue
+    private var nextIndex = 0
     private var keyReplies: ArraySlice<[UInt8]>
     private let exec: CurrentCommand
     private var isAdvancing = false
@@ -105,23 +103,24 @@ final class MixedTransaction {
     var ownBytes: Int { mark - keyBytes }
 
     /// `keyReplies` are the replies to the commands on keys, in order.
-    init(_ queue: [Transaction.Queued], keyReplies: [[UInt8]], exec: CurrentCommand) {
-        self.queue = queue[...]
+    init(_ queue: TransactionQueue, keyReplies: [[UInt8]], exec: CurrentCommand) {
+        self.queue = queue
         self.keyReplies = keyReplies[...]
         self.exec = exec
     }
 
     /// The row of the next command if the shard runs it, and the shard's replies up to `mark` are within the limit.
     func nextRow(toRunAt mark: Int, within limit: Int) -> Int? {
-        guard let command = queue.first, !command.isKeys, mark - keyBytes <= limit else { return nil }
-        return command.row
+        guard nextIndex < queue.count, !queue.commands[nextIndex].isKeys, mark - keyBytes <= limit else { return nil }
+        return queue.commands[nextIndex].row
     }
 
     /// Returns the next step, whose reply begins at `mark`.
     func next(mark: Int) -> Step {
-        guard let command = queue.popFirst() else { return .finish(exec) }
-        self.mark = mark
-        guard command.isKeys else { return .run(command) }
+        guard nextIndex < queue.count else { return .finish(exec) }
+        let (index, command) = (nextIndex, queue.commands[nextIndex])
+        (self.mark, nextIndex) = (mark, index + 1)
+        guard command.isKeys else { return .run(row: command.row, arguments: queue.arguments(at: index)) }
         let reply = keyReplies.removeFirst()
         keyBytes += reply.count
         return .reply(reply)

@@ -6,7 +6,7 @@ import Rooms
 /// What a command that runs alone is waiting for, with the state needed to resume it.
 enum Wait {
     /// The replies to the key commands of this transaction.
-    case transaction([Transaction.Queued])
+    case transaction(TransactionQueue)
     /// The answers of key partitions.
     case query(KeyQuery)
     case acknowledgements(Acknowledgements)

@@ -22,22 +22,20 @@ extension RESPConnection {
     }
 
     /// Turns a transaction's PUBLISH to a stored room into a command on keys, so that it takes effect exactly if the
-    /// writes do. Returns any other command unchanged, as well as a PUBLISH that `offer` will refuse.
-    func forwardedByKeys(_ queued: Transaction.Queued) -> Transaction.Queued {
-        let traits = registry.rows[queued.row].traits
-        guard traits.contains(.publish), !traits.contains(.sharded) else { return queued }
-        let name = queued.arguments[1]
-        let payload = queued.arguments[2]
-        guard name.withUnsafeBytes({ isValid(channel: $0) }) else { return queued }
+    /// writes do. Returns nil for any other command, and for a PUBLISH that `offer` will refuse.
+    func forwardedByKeys(_ row: Int, _ arguments: @autoclosure () -> [[UInt8]]) -> [[UInt8]]? {
+        guard rows[row].traits.contains(.publish), !rows[row].traits.contains(.sharded) else { return nil }
+        let arguments = arguments()
+        let (name, payload) = (arguments[1], arguments[2])
+        guard name.withUnsafeBytes({ isValid(channel: $0) }) else { return nil }
         let room = shard.room(.channel, name)
         guard shard.broker.forwardsFromKeys(to: room),
             shard.settings.messageLimits.exceeded(by: payload.count, in: room) == nil
-        else { return queued }
+        else { return nil }
         audit(name, isPublish: true)
         shard.metrics.publishes &+= 1
         if isSubscriber { holdMessages() }
-        let run = [Array(KeyPublication.command.utf8), name, payload]
-        return Transaction.Queued(row: queued.row, arguments: queued.arguments, isKeys: true, run: run)
+        return [Array(KeyPublication.command.utf8), name, payload]
     }
 
     private func isValid(channel name: UnsafeRawBufferPointer) -> Bool {
@@ -50,7 +48,7 @@ extension RESPConnection {
         guard pipeline.isPublishing ? pipeline.admitPublish(holdsMessages: output.isHolding, shard.budget) : settle()
         else { return false }
         noteTaken(command)
-        let kind: RESPNode.ChannelKind = registry.rows[command.row].traits.contains(.sharded) ? .shard : .channel
+        let kind: RESPNode.ChannelKind = rows[command.row].traits.contains(.sharded) ? .shard : .channel
         var publish = PendingPublish(row: command.row, started: shard.now, name: CommandSpelling(command[0]))
         let answer = offer(kind, command[1], command[2], as: &publish)
         if let answer, !pipeline.isPublishing {
@@ -141,7 +139,7 @@ extension RESPConnection {
         guard case .success(let count) = answer, mixedTransaction == nil else {
             let mark = reply.count
             write(answer)
-            shard.metrics.count(publish.row, microseconds: microseconds, reply: reply.bytes[mark...])
+            count(publish.row, microseconds: microseconds, replyAt: mark)
             if mixedTransaction == nil { flushReply() }
             return
         }
@@ -197,7 +195,7 @@ extension RESPConnection {
         switch result {
         case .success(let answer):
             write(answer)
-            if reply.bytes.isEmpty { fail("ERR no answer") }
+            if reply.count == 0 { fail("ERR no answer") }
         case .failure(let error): fail(RESPConnection.channelErrorText(of: error))
         }
         completeCommand()

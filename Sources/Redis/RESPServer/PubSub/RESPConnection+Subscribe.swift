@@ -142,8 +142,8 @@ extension RESPConnection {
     /// Acknowledgements are pushes, which CLIENT REPLY does not suppress.
     private func completePushes() {
         if mixedTransaction == nil {
-            emit(reply.bytes)
-            reply.bytes.removeAll(keepingCapacity: true)
+            reply.buffer.withUnsafeBytes(emit)
+            reply.rollBack(to: 0)
         }
         completeCommand()
     }

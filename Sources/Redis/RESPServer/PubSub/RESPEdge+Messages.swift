@@ -96,7 +96,7 @@ struct PushMessage {
 
     func bytes(as style: PushStyle) -> [UInt8] {
         var writer = RESPWriter(version: style.contains(.resp3) ? 3 : 2)
-        writer.bytes.reserveCapacity(payload.count + 96)
+        writer.buffer.reserve(payload.count + 32)
         switch form {
         case .message(let kind, let name):
             writer.push(3)

@@ -103,7 +103,7 @@ final class KeySampler: Sendable {
             inboxes.post(
                 .call { runtime in
                     runtime.operatorRequests.ask(runtime.broker.hub, count: 1) { token in
-                        runtime.broker.execute(token, keyPartition: partition, batch: batch, isReadOnly: true)
+                        runtime.broker.execute(token, keyPartition: partition, batch: batch[...], isReadOnly: true)
                     } done: { answers in
                         guard case .keys(_, .success(.replied(let bytes)))? = answers?.first else {
                             return continuation.resume(returning: [])

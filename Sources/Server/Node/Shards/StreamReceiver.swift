@@ -64,7 +64,7 @@ final class StreamReceiver: EventReceiver {
         batch.items = [.transaction(watches: [], commands: commands.map { (database: 0, arguments: $0) })]
         let partition = KeyShare.partition(ofSlot: HashSlot.slot(of: Array(stream.utf8)), broker.keyPartitions)
         let token = RequestToken(session: session, command: 0)
-        broker.execute(token, keyPartition: partition, batch: batch.encoded(), isReadOnly: false)
+        broker.execute(token, keyPartition: partition, batch: batch.encoded()[...], isReadOnly: false)
         shard.setNeeds(.step)
     }
 

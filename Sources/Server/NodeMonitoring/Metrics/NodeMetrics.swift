@@ -533,6 +533,11 @@ package enum NodeMetrics {
                 sum: \.counters.keyEntriesUnconfirmed
             ),
             .counter(
+                "keys_shortcuts_total",
+                "Batches whose reads and scripts this node skipped as a follower.",
+                sum: \.counters.keyShortcuts
+            ),
+            .counter(
                 "keys_slow_commands_total",
                 "Reads and batches of writes that were expected to take long, and ran on another thread.",
                 sum: \.counters.slowCommands

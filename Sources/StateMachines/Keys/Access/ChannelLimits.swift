@@ -38,19 +38,16 @@ package struct ChannelLimits: Sendable {
 
     /// Returns the error for a payload that the channel does not take, or nil. Most scripts publish nothing, so the
     /// rows are only decoded here.
-    static func refusal(of publication: KeyPublication, by encoded: [UInt8]) -> String? {
-        encoded.withUnsafeBytes { raw in
-            var reader = ByteReader(raw)
-            while let count = try? reader.readCount(limit: reader.remaining, "channel"),
-                let name = try? reader.readRaw(count: count), let isPrefix = try? reader.readByte(),
-                let limit = try? reader.readVarint()
-            {
-                guard isPrefix != 0 || count == publication.channel.count, publication.channel.starts(with: name)
-                else { continue }
-                return publication.payload.count > limit ? refusal(limit: Int(limit)) : nil
-            }
-            return nil
+    static func refusal(of publication: KeyPublication, by encoded: BorrowedBytes) -> String? {
+        var reader = ByteReader(UnsafeRawBufferPointer(encoded))
+        while let name = try? reader.readBytesInPlace(), let isPrefix = try? reader.readByte(),
+            let limit = try? reader.readVarint()
+        {
+            guard isPrefix != 0 || name.count == publication.channel.count, publication.channel.starts(with: name)
+            else { continue }
+            return publication.payload.count > limit ? refusal(limit: Int(limit)) : nil
         }
+        return nil
     }
 
     package static func refusal(limit: Int) -> String {
@@ -64,8 +61,6 @@ extension Keyspace {
     mutating func runSized(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
         guard call.count > 2 else { throw .syntax }
         scriptEngine().channelLimits = call[1]
-        var inner = call
-        inner.arguments = Array(call.arguments.dropFirst(2))
-        execute(inner, &reply)
+        execute(call.inner(after: 2), &reply)
     }
 }

@@ -1,9 +1,9 @@
 import Primitives
 
-/// One command, as the keyspace executes it.
-package struct Call: Sendable {
+/// One command, as the keyspace executes it. It borrows its arguments, and is only valid while it runs.
+package struct Call {
     /// The command's name comes first.
-    package var arguments: [[UInt8]]
+    package var arguments: Arguments
     package var database: Int
     /// The connection that waits if the command blocks. Nil if the command must not block, because it is in a
     /// transaction or because there is no connection that could wait.
@@ -13,14 +13,21 @@ package struct Call: Sendable {
     /// True if a blocked command runs again because one of its keys has changed.
     package var isRetry = false
 
-    package init(_ arguments: [[UInt8]], database: Int = 0, waiter: WaiterID? = nil) {
+    package init(_ arguments: Arguments, database: Int = 0, waiter: WaiterID? = nil) {
         self.arguments = arguments
         self.database = database
         self.waiter = waiter
     }
 
     package var count: Int { arguments.count }
-    package subscript(_ index: Int) -> [UInt8] { arguments[index] }
+    package subscript(_ index: Int) -> BorrowedBytes { @inline(__always) get { arguments[index] } }
+
+    /// The command that follows the first arguments of a wrapper.
+    func inner(after count: Int) -> Call {
+        var inner = self
+        inner.arguments = arguments.part(count...)
+        return inner
+    }
 
     package func integer(_ index: Int) throws(CommandError) -> Int64 {
         guard let value = Decimal.integer(arguments[index]) else { throw .notAnInteger }
@@ -33,18 +40,35 @@ package struct Call: Sendable {
     }
 
     /// Returns true if the argument is this word, in any case. `word` is in lower case.
+    @inline(__always)
     package func isWord(_ index: Int, _ word: StaticString) -> Bool {
         index < arguments.count && Call.equals(arguments[index], word)
     }
 
-    package static func equals(_ bytes: [UInt8], _ word: StaticString) -> Bool {
-        guard bytes.count == word.utf8CodeUnitCount else { return false }
-        for index in bytes.indices {
-            let byte = bytes[index]
-            let lower = byte >= 65 && byte <= 90 ? byte | 32 : byte
-            if lower != word.utf8Start[index] { return false }
-        }
-        return true
+    @inline(__always)
+    package static func equals(_ bytes: some ByteString, _ word: StaticString) -> Bool {
+        bytes.count == word.utf8CodeUnitCount && bytes.borrow { hasLetters($0, of: word.utf8Start) }
+    }
+
+    private static func hasLetters(_ bytes: BorrowedBytes, of word: UnsafePointer<UInt8>) -> Bool {
+        bytes.indices.allSatisfy { KeyCommands.lower(bytes[$0]) == word[$0] }
+    }
+}
+
+/// A command with arguments of its own, which can wait or be changed.
+package struct StoredCall: Sendable {
+    package var arguments: [[UInt8]]
+    package var database: Int
+    package var waiter: WaiterID?
+
+    package init(_ arguments: [[UInt8]], database: Int = 0, waiter: WaiterID? = nil) {
+        (self.arguments, self.database, self.waiter) = (arguments, database, waiter)
+    }
+
+    init(_ call: Call) { self.init(call.arguments.owned, database: call.database, waiter: call.waiter) }
+
+    package func lend<R>(_ body: (Call) -> R) -> R {
+        Arguments.lend(arguments) { body(Call($0, database: database, waiter: waiter)) }
     }
 }
 

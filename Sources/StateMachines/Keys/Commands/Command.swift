@@ -105,10 +105,12 @@ package struct Command: Sendable {
     package func accepts(argumentCount count: Int) -> Bool { arity >= 0 ? count == arity : count >= -arity }
 
     /// Finds a subcommand by its own name, without the container's, in any case.
-    package func subcommand(_ word: [UInt8]) -> Command? {
-        subcommands.first { command in
-            let own = command.name.utf8.dropFirst(name.utf8.count + 1)
-            return own.count == word.count && zip(own, word).allSatisfy { $0 == KeyCommands.lower($1) }
+    package func subcommand(_ word: some ByteString) -> Command? {
+        word.borrow { word in
+            subcommands.first { command in
+                let own = command.name.utf8.dropFirst(name.utf8.count + 1)
+                return own.count == word.count && zip(own, word).allSatisfy { $0 == KeyCommands.lower($1) }
+            }
         }
     }
 
@@ -251,6 +253,13 @@ extension WordSet {
 // MARK: Keys
 
 extension Command {
+    /// True if the argument after the name is always the only key.
+    package var hasOneKey: Bool {
+        guard keys.count == 1, abs(arity) > 1, case .index(1) = keys[0].begin, case .range(last: 0, _, _) = keys[0].find
+        else { return false }
+        return true
+    }
+
     /// Returns the keys of a call. Nil if the arguments do not match the specifications, for example because a count is
     /// not a number, or because there are fewer keys than it says.
     package func keyPositions(_ arguments: [[UInt8]]) -> [KeyPosition]? {

@@ -3,7 +3,7 @@ import RESP
 
 /// How the work of a command grows with the data. Commands that are not listed take time in proportion to their
 /// arguments.
-enum CommandEffort {
+enum CommandEffort: Equatable {
     /// It visits all keys.
     case allKeys
     /// It also frees their values.
@@ -31,12 +31,15 @@ enum CommandEffort {
     /// It visits the whole value of its first key, and again for each pattern.
     case sort
     case script
+    /// It copies the strings at all its keys. These are so frequent that their keys are only looked up if there are
+    /// long strings.
+    case strings
     /// A wrapper. The inner command follows a counted list of arguments, a single argument, or the name, respectively.
     case counted, sized, told
     /// Its arguments came in parts, because they are so long.
     case always
 
-    private static let rows: [(name: [UInt8], effort: CommandEffort)] = [
+    private static let kinds: [Substring: CommandEffort] = [
         ("keys swapdb .slotcount .slotkeys", .allKeys), ("flushall flushdb", .flush), (".invalidate", .invalidation),
         ("hgetall hkeys hvals smembers copy dump lrem linsert lpos bitcount digest", .value),
         ("sunion sunionstore sunioncard sdiff sdiffstore sdiffcard", .union),
@@ -48,48 +51,51 @@ enum CommandEffort {
         ("xrange xrevrange", .bounds), ("ltrim", .trim), ("lmovem blmovem", .move), ("lcs", .product),
         ("srandmember hrandfield zrandmember", .sample), ("sort sort_ro", .sort),
         ("eval evalsha eval_ro evalsha_ro fcall fcall_ro", .script),
-        (".as", .counted), (".sizes", .sized), (".tell", .told), (".run", .always),
-    ].flatMap { (names: String, effort: CommandEffort) in
-        names.utf8.split(separator: 32).map { (Array($0), effort) }
+        (".as", .counted), (".sizes", .sized), (".tell", .told), (".run", .always), ("get mget getex", .strings),
+    ].reduce(into: [:]) { (kinds, row: (names: String, effort: CommandEffort)) in
+        for name in row.names.split(separator: " ") { kinds[name] = row.effort }
     }
 
-    private static let names = rows.indices.reduce(into: NameTable()) { $0.add(rows[$1].name, as: $1) }
-
-    private static let stringReads = ["get", "mget", "getex"].reduce(into: NameTable()) {
-        $0.add(Array($1.utf8), as: 0)
+    init?(of name: String) {
+        guard let effort = CommandEffort.kinds[name[...]] else { return nil }
+        self = effort
     }
 
-    /// True if the command copies the strings at all its keys. These are so frequent that their keys are only looked up
-    /// if there are long strings.
-    static func copiesStrings(_ name: UnsafeRawBufferPointer) -> Bool { stringReads.find(name) != nil }
-
-    init?(of name: UnsafeRawBufferPointer) {
-        guard let row = CommandEffort.names.find(name) else { return nil }
-        self = CommandEffort.rows[row].effort
+    /// True for a script or a function, and for what wraps one.
+    var isScript: Bool {
+        switch self {
+        case .script, .counted, .sized, .told: true
+        default: false
+        }
     }
 }
 
 extension KeyBatch {
     /// True if a command of the encoded batch is a script or a function, or may wrap one.
     package static func mayRunScript(_ batch: UnsafeRawBufferPointer) -> Bool {
-        RawCall.any(in: batch) { call in
-            switch call.nextInPlace().flatMap(CommandEffort.init) {
-            case .script, .counted, .sized, .told, .always: true
-            default: false
+        !isBrief(batch)
+            && RawCall.any(in: batch) { call in
+                let effort = call.next().flatMap(KeyCommands.all.effort)
+                return effort?.isScript == true || effort == .always
             }
-        }
     }
 
-    /// True if the work of the command with this name can grow with the data.
-    package static func mayBeSlow(command name: UnsafeRawBufferPointer) -> Bool { CommandEffort(of: name) != nil }
+    /// True if the work of the command with this name can grow with the data, other than with a long string.
+    package static func mayBeSlow(command name: String) -> Bool { CommandEffort(of: name) ?? .strings != .strings }
+}
+
+extension KeyCommands {
+    fileprivate func effort(of name: BorrowedBytes) -> CommandEffort? { find(name).flatMap { rows[$0].effort } }
 }
 
 /// Predicts whether commands are slow, so that they can be kept off the event loop. The estimate is local to this
 /// replica, and no result depends on it. Decoding errors are left to the code that runs the commands.
+///
+/// These methods change nothing. They are `mutating` so that they copy no tables.
 extension KeyPartition {
     /// Returns how many elements the commands of the entry visit, up to `limit`, at which it is slow. A command with as
     /// many arguments is slow too.
-    package func effort(ofEntry data: [UInt8], limit: Int) -> Int {
+    package mutating func effort(ofEntry data: [UInt8], limit: Int) -> Int {
         data.withUnsafeBytes { bytes in
             var sum = 0
             try? KeyEntryWriter.forEachBatch(in: bytes) { batch, _ in
@@ -101,7 +107,7 @@ extension KeyPartition {
 
     /// Returns the length and the effort of the first part of an entry whose batches can share one timestamp. A slow
     /// batch is a part by itself, and a part ends when its batches have become slow together.
-    package func firstPart(ofEntry data: [UInt8], limit: Int) -> (length: Int, effort: Int) {
+    package mutating func firstPart(ofEntry data: [UInt8], limit: Int) -> (length: Int, effort: Int) {
         data.withUnsafeBytes { bytes in
             var (length, sum, isClosed) = (0, 0, false)
             try? KeyEntryWriter.forEachBatch(in: bytes) { batch, end in
@@ -114,46 +120,51 @@ extension KeyPartition {
         }
     }
 
-    package func effort(ofBatch batch: UnsafeRawBufferPointer, limit: Int) -> Int {
+    @inline(__always)
+    package mutating func effort(ofBatch batch: UnsafeRawBufferPointer, limit: Int) -> Int {
+        // A batch has fewer arguments than bytes.
+        KeyBatch.isBrief(batch) && batch.count < limit && !keyspace.hasLongStrings ? 0 : estimate(batch, limit: limit)
+    }
+
+    private mutating func estimate(_ batch: UnsafeRawBufferPointer, limit: Int) -> Int {
         var left = limit
         let isSlow = RawCall.any(in: batch) { call in
             if call.count >= limit || call.transactionSize >= limit { return true }
-            guard let name = call.nextInPlace() else { return false }
+            guard let name = call.next(), let effort = keyspace.commands.effort(of: name) else { return false }
             let database = call.database
-            if let effort = CommandEffort(of: name) {
-                left -= keyspace.visits(effort, &call, database)
-            } else if keyspace.hasLongStrings, CommandEffort.copiesStrings(name) {
-                left -= keyspace.visits(.union, &call, database)
-            }
+            left -= keyspace.visits(effort, &call, database)
             return left <= 0
         }
         return isSlow ? limit : limit - left
     }
 
     /// The work of all scripts that this replica has run, in visits of elements.
-    package var scriptEffort: Int { keyspace.engine?.history.totalEffort ?? 0 }
+    package var scriptEffort: Int { keyspace.engine?.totalEffort ?? 0 }
 }
 
 extension Keyspace {
     /// Returns about how many elements a command visits, besides its arguments.
-    func visits(of call: Call) -> Int {
-        guard let effort = call[0].withUnsafeBytes(CommandEffort.init) else { return 0 }
-        var arguments = call.arguments.dropFirst().makeIterator()
+    mutating func visits(of call: Call, _ effort: CommandEffort) -> Int {
+        guard effort != .strings else { return 0 }
+        var arguments = call.arguments.part(1...).makeIterator()
         return visits(effort, &arguments, call.database)
     }
 
     /// `call` is positioned after the command's name.
-    fileprivate func visits(_ effort: CommandEffort, _ call: inout some IteratorProtocol<[UInt8]>, _ database: Int)
-        -> Int
-    {
-        func nextSize() -> Int? { call.next().map { peek(database, $0)?.elementCount ?? 0 } }
+    fileprivate mutating func visits(
+        _ effort: CommandEffort,
+        _ call: inout some IteratorProtocol<BorrowedBytes>,
+        _ database: Int
+    ) -> Int {
+        func nextSize() -> Int? { call.next().map { databases[database].elementCount(of: $0, at: now) } }
         func skip(_ count: Int64) { for _ in 0..<max(0, count) where call.next() == nil { break } }
         switch effort {
         case .allKeys: return databases.indices.reduce(0) { $0 + keyCount($1) }
         case .flush: return max(visits(.allKeys, &call, database), keyBytes / Value.bytesPerElement)
-        case .invalidation: return InvalidationStep.scannedNames(call.next() ?? [], in: self)
+        case .invalidation: return InvalidationStep.scannedNames(call.next()?.owned ?? [], in: self)
         case .value: return nextSize() ?? 0
-        case .union:
+        case .strings where !hasLongStrings: return 0
+        case .union, .strings:
             var sum = 0
             while let size = nextSize() { sum += size }
             return sum
@@ -192,29 +203,32 @@ extension Keyspace {
             return sum
         case .script:
             guard let script = call.next() else { return 0 }
-            return (engine?.history ?? ScriptHistory()).isSlow(script, scriptInput(&call, database)) ? .max : 0
+            let input = scriptInput(&call, database)
+            return engine?.isSlow(script, input) ?? ScriptHistory().isSlow(script, input) ? .max : 0
         case .always: return .max
         case .counted: skip(call.next().flatMap { Decimal.integer($0) } ?? 0)
         case .sized: skip(1)
         case .told: break
         }
         // Only the server itself wraps commands, each of them once.
-        guard let inner = call.next()?.withUnsafeBytes(CommandEffort.init) else { return 0 }
+        guard let name = call.next(), let inner = commands.effort(of: name) else { return 0 }
         return visits(inner, &call, database)
     }
 
-    func scriptInput(of call: Call) -> ScriptHistory.Input {
-        var arguments = call.arguments.dropFirst(2).makeIterator()
+    mutating func scriptInput(of call: Call) -> ScriptHistory.Input {
+        var arguments = call.arguments.part(2...).makeIterator()
         return scriptInput(&arguments, call.database)
     }
 
     /// `call` is positioned after the script. Only its first four keys and arguments are looked at, because this runs
     /// for every call.
-    private func scriptInput(_ call: inout some IteratorProtocol<[UInt8]>, _ database: Int) -> ScriptHistory.Input {
+    private mutating func scriptInput(_ call: inout some IteratorProtocol<BorrowedBytes>, _ database: Int)
+        -> ScriptHistory.Input
+    {
         var input = ScriptHistory.Input()
         for place in 0..<max(0, call.next().flatMap { Decimal.integer($0) } ?? 0) {
             guard let key = call.next() else { return input }
-            if place < 4 { input.elements = max(input.elements, peek(database, key)?.elementCount ?? 0) }
+            if place < 4 { input.elements = max(input.elements, databases[database].elementCount(of: key, at: now)) }
         }
         for _ in 0..<4 {
             // Longer numbers are times or ids, not counts.
@@ -226,7 +240,7 @@ extension Keyspace {
 
     /// Returns how many elements are between two bounds. Scores, names and ids count as few, unless both ends are open:
     /// to know more would take as long as most such commands do.
-    private static func span(_ call: inout some IteratorProtocol<[UInt8]>, of size: Int, areRanks: Bool) -> Int {
+    private static func span(_ call: inout some IteratorProtocol<BorrowedBytes>, of size: Int, areRanks: Bool) -> Int {
         guard size > 0, let first = call.next(), let last = call.next() else { return 0 }
         var (areRanks, most) = (areRanks, size)
         while let option = call.next() {
@@ -238,11 +252,11 @@ extension Keyspace {
             func rank(_ index: Int64) -> Int { Int(index < 0 ? max(0, index + Int64(size)) : min(index, Int64(size))) }
             return max(0, min(size, rank(end) + 1) - rank(start))
         }
-        let isOpen = [first, last].allSatisfy { bound in
-            let rest = Array(bound.drop { $0 == UInt8(ascii: "-") || $0 == UInt8(ascii: "+") })
+        func isOpen(_ bound: BorrowedBytes) -> Bool {
+            let rest = BorrowedBytes(rebasing: bound.drop { $0 == UInt8(ascii: "-") || $0 == UInt8(ascii: "+") })
             return rest.isEmpty || Call.equals(rest, "inf")
         }
-        return isOpen ? most : 0
+        return isOpen(first) && isOpen(last) ? most : 0
     }
 }
 
@@ -250,16 +264,17 @@ extension Value {
     /// Scanning this many bytes of a string takes about as long as visiting an element.
     fileprivate static let bytesPerElement = 256
 
+    /// The reply with a string of this length takes long to build.
+    static var longString: Int { 1 << 20 }
+
     @inline(__always)
-    var isLongString: Bool { if case .string(let bytes) = self { bytes.count >= 1 << 20 } else { false } }
+    var isLongString: Bool { if case .string(let bytes) = self { bytes.count >= Value.longString } else { false } }
 
     var elementCount: Int {
         switch self {
         case .string(let bytes): bytes.count / Value.bytesPerElement
         case .integer, .taken: 0
-        case .packed(let packed):
-            ListValue(packed)?.count ?? HashValue(packed)?.count ?? SetValue(packed)?.count
-                ?? SortedSetValue(packed)?.count ?? 0
+        case .packed(let packed): packed.read(PackedBytes.elementCount)
         case .list(let held): held.content.count
         case .hash(let held): held.content.count
         case .set(let held): held.content.count

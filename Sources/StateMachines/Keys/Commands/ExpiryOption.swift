@@ -6,11 +6,16 @@ enum TimeUnit {
     case milliseconds
 }
 
-/// A time to live or a point in time, as a client wrote it.
+/// A time to live or a point in time, as a client gave it.
 struct ExpiryTime: Equatable {
-    let text: [UInt8]
+    /// Nil if it is no integer, which is only an error once the time is needed.
+    let value: Int64?
     let unit: TimeUnit
     let isAbsolute: Bool
+
+    init(text: BorrowedBytes, unit: TimeUnit, isAbsolute: Bool) {
+        (value, self.unit, self.isAbsolute) = (Decimal.integer(text), unit, isAbsolute)
+    }
 
     /// Returns the deadline of a key in milliseconds since 1970. The time must be above 0.
     func keyDeadline(_ now: Int64, _ command: String) throws(CommandError) -> Int64 {
@@ -25,7 +30,7 @@ struct ExpiryTime: Equatable {
     }
 
     private func deadline(_ now: Int64, _ command: String, least: Int64, latest: Int64) throws(CommandError) -> Int64 {
-        guard let value = Decimal.integer(text) else { throw .notAnInteger }
+        guard let value else { throw .notAnInteger }
         let (time, overflow) = value.multipliedReportingOverflow(by: unit == .seconds ? 1000 : 1)
         let (deadline, carry) = time.addingReportingOverflow(isAbsolute ? 0 : now)
         guard value >= least, !overflow, !carry, deadline <= latest else {

@@ -33,6 +33,8 @@ package final class KeyCommands: Sendable {
         let flags: Command.Flags
         /// True if the flags and the number of arguments depend on the subcommand.
         let isContainer: Bool
+        let effort: CommandEffort?
+        let hasOneKey: Bool
     }
 
     package static let all = KeyCommands(Command.onKeys, newestLevel: FeatureLevel.newest)
@@ -67,7 +69,9 @@ package final class KeyCommands: Sendable {
                     replyKind: ReplyKind(command: command.name, isReadOnly: command.flags.contains(.readonly)),
                     arity: command.arity,
                     flags: command.flags,
-                    isContainer: !command.subcommands.isEmpty
+                    isContainer: !command.subcommands.isEmpty,
+                    effort: CommandEffort(of: command.name),
+                    hasOneKey: command.hasOneKey
                 )
             )
         }
@@ -81,7 +85,9 @@ package final class KeyCommands: Sendable {
                     replyKind: ReplyKind(command: name, isReadOnly: false),
                     arity: -1,
                     flags: [],
-                    isContainer: false
+                    isContainer: false,
+                    effort: CommandEffort(of: name),
+                    hasOneKey: false
                 )
             )
         }
@@ -112,7 +118,7 @@ package final class KeyCommands: Sendable {
     }
 
     /// Finds a command by its name, in any case.
-    func find(_ name: [UInt8]) -> Int? { name.withUnsafeBytes { names.find($0) } }
+    func find(_ name: some ByteString) -> Int? { name.borrow { names.find(UnsafeRawBufferPointer($0)) } }
 
     /// The feature level that a call needs.
     func level(of arguments: [[UInt8]]) -> UInt16 {

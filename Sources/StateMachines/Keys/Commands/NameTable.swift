@@ -39,11 +39,11 @@ package struct NameTable: Sendable {
     package func find(_ name: UnsafeRawBufferPointer) -> Int? {
         let prefix = NameTable.lowercased(name.firstWord)
         var place = NameTable.place(of: prefix)
-        while case let bucket = buckets[place], bucket.length != 0 {
+        while case let bucket = buckets.withUnsafeBufferPointer({ $0[place] }), bucket.length != 0 {
             if bucket.prefix == prefix, Int(bucket.length) == name.count, name.count <= 8 || hasSuffix(name, bucket) {
                 return Int(bucket.number)
             }
-            place = (place + 1) % NameTable.size
+            place = (place &+ 1) & (NameTable.size - 1)
         }
         return nil
     }

@@ -9,21 +9,20 @@ struct RawCall: IteratorProtocol {
     private(set) var count: Int
 
     /// Leaves the reader positioned after the command.
-    private init(from reader: inout ByteReader, transactionSize: Int) throws(DecodeError) {
+    @inline(__always)
+    init(from reader: inout ByteReader, transactionSize: Int) throws(DecodeError) {
         self.transactionSize = transactionSize
         database = try KeyBatch.readDatabase(&reader)
         count = try reader.readCount(limit: KeyBatch.argumentsMax, "arguments")
         self.reader = reader
-        for _ in 0..<count { _ = try reader.readRaw(count: try reader.readCount(limit: .max, "argument")) }
+        for _ in 0..<count { _ = try reader.readBytesInPlace() }
     }
 
-    mutating func nextInPlace() -> UnsafeRawBufferPointer? {
-        guard count > 0, let length = try? reader.readCount(limit: .max, "argument") else { return nil }
+    mutating func next() -> BorrowedBytes? {
+        guard count > 0 else { return nil }
         count -= 1
-        return try? reader.readRaw(count: length)
+        return try? reader.readBytesInPlace().assumingMemoryBound(to: UInt8.self)
     }
-
-    mutating func next() -> [UInt8]? { nextInPlace().map { [UInt8]($0) } }
 
     /// Returns true at the first command or watched key of the batch that matches, and `ifMalformed` at a decoding
     /// error.

@@ -1,10 +1,18 @@
 import Primitives
 
-/// A key, a member or an element where it is stored. It is only valid within the closure that gets it.
-typealias BorrowedBytes = UnsafeBufferPointer<UInt8>
+/// A key, a member or an element where it is stored. It is only valid within the closure or the command that gets it.
+package typealias BorrowedBytes = UnsafeBufferPointer<UInt8>
 
 extension BorrowedBytes {
     static var nothing: BorrowedBytes { BorrowedBytes(start: nil, count: 0) }
+
+    /// Lends the text of a number.
+    @inline(__always)
+    static func digits(of number: Int64, _ body: (BorrowedBytes) -> Void) {
+        withUnsafeTemporaryAllocation(of: UInt8.self, capacity: Decimal.digitsMax) { text in
+            body(BorrowedBytes(rebasing: text[Decimal.write(number, before: Decimal.digitsMax, in: text)...]))
+        }
+    }
 
     @inline(__always)
     func part(_ range: Range<Int>) -> BorrowedBytes { BorrowedBytes(rebasing: self[range]) }
@@ -49,7 +57,7 @@ extension BorrowedBytes {
 extension UnsafeRawBufferPointer {
     /// Up to eight leading bytes as a little-endian number. Overlapping loads take the place of a loop.
     @inline(__always)
-    var firstWord: UInt64 {
+    package var firstWord: UInt64 {
         if count >= 8 { return UInt64(littleEndian: loadUnaligned(as: UInt64.self)) }
         if count >= 4 {
             let low = UInt32(littleEndian: loadUnaligned(as: UInt32.self))

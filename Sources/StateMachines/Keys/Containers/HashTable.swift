@@ -80,31 +80,31 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
 
     /// Returns the entry's slot, which is valid until the next insertion or removal.
     @inline(__always)
-    package func find(_ key: [UInt8]) -> Int32? {
+    package func find(_ key: some ByteString) -> Int32? {
         guard count > 0 else { return nil }
         return find(key, hash(of: key))
     }
 
     /// The same for a table in an array. `tables[0].find(key)` would copy the table first, and retain all its parts.
     /// The compiler leaves that out only for a parameter that is borrowed.
-    static func find(_ key: [UInt8], in table: borrowing HashTable) -> Int32? { table.find(key) }
+    static func find(_ key: some ByteString, in table: borrowing HashTable) -> Int32? { table.find(key) }
 
     @inline(__always)
-    private func find(_ key: [UInt8], _ hash: UInt64) -> Int32? {
+    private func find(_ key: some ByteString, _ hash: UInt64) -> Int32? {
         var slot = heads[bucket(hash)]
         while slot >= 0 {
             let link = links[Int(slot)]
             // Entries are read in place, because a copy would retain the key and the value.
-            if link.hash == UInt32(truncatingIfNeeded: hash), read(slot, { $0.hasKey(key, at: $1) }) { return slot }
+            if link.hash == UInt32(truncatingIfNeeded: hash), hasKey(key, at: slot) { return slot }
             slot = link.next
         }
         return nil
     }
 
-    func hash(of key: [UInt8]) -> UInt64 {
+    func hash(of key: some ByteString) -> UInt64 {
         // A closure that used `self` would copy the table, and retain all its parts.
         let seed = seed
-        return key.withUnsafeBytes { Self.hash($0, seed) }
+        return key.borrow { Self.hash(UnsafeRawBufferPointer($0), seed) }
     }
 
     /// Returns the slot of a key with this hash for which `fits` is true.
@@ -136,9 +136,11 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
     func prefetchChunk(_ slot: Int32) { chunks.address(of: Self.chunk(slot))?.prefetch() }
 
     /// Returns true if there is an entry at this slot and it has this key.
-    func holds(_ key: [UInt8], at slot: Int32) -> Bool {
-        guard isOccupied(slot) else { return false }
-        return read(slot) { chunk, index in chunk.hasKey(key, at: index) }
+    func holds(_ key: some ByteString, at slot: Int32) -> Bool { isOccupied(slot) && hasKey(key, at: slot) }
+
+    @inline(__always)
+    private func hasKey(_ key: some ByteString, at slot: Int32) -> Bool {
+        key.borrow { key in read(slot) { chunk, index in chunk.hasKey(key, at: index) } }
     }
 
     package func key(at slot: Int32) -> [UInt8] { read(slot) { chunk, index in chunk.key(at: index) } }
@@ -162,17 +164,17 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
         @inline(__always) set { change(slot) { chunk, index in chunk[index] = newValue } }
     }
 
-    package subscript(key: [UInt8]) -> Chunk.Content? { find(key).map { self[$0] } }
+    package subscript(key: some ByteString) -> Chunk.Content? { find(key).map { self[$0] } }
 
     // MARK: Mutation
 
     /// Adds a key that is not in the table, and returns its slot.
     @discardableResult
-    package mutating func insert(_ key: [UInt8], _ content: Chunk.Content) -> Int32 {
+    package mutating func insert(_ key: some ByteString, _ content: Chunk.Content) -> Int32 {
         insert(key, hash(of: key), content)
     }
 
-    private mutating func insert(_ key: [UInt8], _ hash: UInt64, _ content: Chunk.Content) -> Int32 {
+    private mutating func insert(_ key: some ByteString, _ hash: UInt64, _ content: Chunk.Content) -> Int32 {
         let slot = Int32(count)
         let bucket = bucket(hash)
         append(key, hash, next: heads[bucket], content)
@@ -182,7 +184,7 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
     }
 
     /// Adds a key unless it is in the table. Returns true if it was not.
-    mutating func add(_ key: [UInt8], _ content: Chunk.Content) -> Bool {
+    mutating func add(_ key: some ByteString, _ content: Chunk.Content) -> Bool {
         let hash = hash(of: key)
         guard count == 0 || find(key, hash) == nil else { return false }
         _ = insert(key, hash, content)
@@ -191,7 +193,7 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
 
     /// Sets the content of a key, whether or not the key exists. Returns true if it is new.
     @discardableResult
-    package mutating func set(_ key: [UInt8], _ content: Chunk.Content) -> Bool {
+    package mutating func set(_ key: some ByteString, _ content: Chunk.Content) -> Bool {
         if let slot = find(key) {
             self[slot] = content
             return false
@@ -201,7 +203,7 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
     }
 
     @discardableResult
-    package mutating func remove(_ key: [UInt8]) -> Chunk.Content? {
+    package mutating func remove(_ key: some ByteString) -> Chunk.Content? {
         guard let slot = find(key) else { return nil }
         let removed = self[slot]
         remove(at: slot)
@@ -308,7 +310,7 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
         self.heads = GroupedArray(heads)
     }
 
-    mutating func append(_ key: [UInt8], _ hash: UInt64, next: Int32, _ content: Chunk.Content) {
+    mutating func append(_ key: some ByteString, _ hash: UInt64, next: Int32, _ content: Chunk.Content) {
         if count >> Self.chunkBits == chunks.count {
             // Only a table that expects more entries has more buckets than entries here.
             let expected = min(Self.chunkSize, max(0, heads.count - count))

@@ -46,6 +46,7 @@ package struct PackedBytes: Sendable {
     /// Becomes a copy of an inline value, in the memory that it already has if possible.
     mutating func assign(_ bytes: BorrowedBytes) {
         precondition(length == 0)
+        guard storage.count != bytes.count else { return storage.withUnsafeMutableBytes { $0.put(bytes, at: 0) } }
         storage.removeAll(keepingCapacity: true)
         if storage.capacity < PackedBytes.inlineMax { storage.reserveCapacity(PackedBytes.inlineMax) }
         storage.append(contentsOf: bytes)
@@ -75,6 +76,12 @@ package struct PackedBytes: Sendable {
 
     /// The number of elements.
     var count: Int { read { Int($0.load(UInt32.self, at: 1)) } }
+
+    /// The number of elements, pairs or rows of the packed value that begins with these bytes.
+    static func elementCount(_ bytes: BorrowedBytes) -> Int {
+        let hasPairs = bytes[0] & 15 == Kind.hash.rawValue || bytes[0] & 15 == Kind.sortedSet.rawValue
+        return Int(bytes.load(UInt32.self, at: 1)) / (hasPairs ? 2 : 1)
+    }
 
     /// The seed of the hash table that the value becomes when it grows.
     var seed: UInt64 { read { $0.load(UInt64.self, at: 5) } }

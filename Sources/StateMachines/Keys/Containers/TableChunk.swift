@@ -12,9 +12,9 @@ package protocol TableChunk: Sendable {
     var count: Int { get }
     subscript(index: Int) -> Content { get set }
     func key(at index: Int) -> [UInt8]
-    func hasKey(_ key: [UInt8], at index: Int) -> Bool
+    func hasKey(_ key: BorrowedBytes, at index: Int) -> Bool
 
-    mutating func append(_ key: [UInt8], _ content: Content)
+    mutating func append(_ key: some ByteString, _ content: Content)
     mutating func removeLast() -> Entry
     mutating func replace(_ index: Int, with entry: Entry)
     /// Creates the chunk that follows this full one in a large table.
@@ -42,11 +42,13 @@ package struct EntryChunk<Value: Sendable>: TableChunk {
     package func key(at index: Int) -> [UInt8] { entries[index].key }
 
     @inline(__always)
-    package func hasKey(_ key: [UInt8], at index: Int) -> Bool {
-        entries.withUnsafeBufferPointer { $0[index].key == key }
+    package func hasKey(_ key: BorrowedBytes, at index: Int) -> Bool {
+        entries.withUnsafeBufferPointer { $0[index].key.equals(key) }
     }
 
-    package mutating func append(_ key: [UInt8], _ content: Value) { entries.append(Entry(key: key, value: content)) }
+    package mutating func append(_ key: some ByteString, _ content: Value) {
+        entries.append(Entry(key: key.owned, value: content))
+    }
     package mutating func removeLast() -> Entry { entries.removeLast() }
     package mutating func replace(_ index: Int, with entry: Entry) { entries[index] = entry }
     package func successor(capacity: Int) -> EntryChunk { EntryChunk(capacity: capacity) }

@@ -108,13 +108,17 @@ package struct ValueChunk<Metadata: EntryMetadata>: TableChunk {
     }
 
     @inline(__always)
-    private func deadline(_ index: Int) -> Int64 {
+    func deadline(_ index: Int) -> Int64 {
         guard rows[index].hasDeadline else { return 0 }
         let offset = rows[index].keyEnd
         return bytes.withUnsafeBufferPointer { $0.load(Int64.self, at: offset) }
     }
 
-    private mutating func setDeadline(_ index: Int, _ deadline: Int64) {
+    mutating func setDeadline(_ index: Int, _ deadline: Int64) {
+        if rows[index].hasDeadline, deadline != 0 {
+            let offset = rows[index].keyEnd
+            return bytes.withUnsafeMutableBytes { $0.storeBytes(of: deadline, toByteOffset: offset, as: Int64.self) }
+        }
         let old = rows[index].keyEnd..<rows[index].valueBegin
         if deadline == 0 { replace(old, of: index, with: .nothing) } else { replace(old, of: index, number: deadline) }
         rows[index].hasDeadline = deadline != 0
@@ -133,8 +137,12 @@ package struct ValueChunk<Metadata: EntryMetadata>: TableChunk {
         return bytes.withUnsafeBufferPointer { body($0.part(Int(row.begin)..<row.keyEnd)) }
     }
 
-    package func hasKey(_ key: [UInt8], at index: Int) -> Bool {
-        withKey(at: index) { mine in key.withUnsafeBufferPointer { $0.equals(mine) } }
+    @inline(__always)
+    package func hasKey(_ key: BorrowedBytes, at index: Int) -> Bool {
+        let (begin, count) = (Int(rows[index].begin), rows[index].keyCount)
+        guard count != ValueChunk.long else { return boxedString(at: begin).equals(key) }
+        return bytes.withUnsafeBufferPointer { BorrowedBytes(start: $0.baseAddress! + begin, count: Int(count)) }
+            .equals(key)
     }
 
     // MARK: Values
@@ -169,12 +177,30 @@ package struct ValueChunk<Metadata: EntryMetadata>: TableChunk {
         return string.withUnsafeBufferPointer(body)
     }
 
-    /// A string that is stored next to its key. It is valid until the chunk is changed or freed.
+    /// A value that is a `.string`. It is valid until the chunk is changed or freed.
     @inline(__always)
-    func shortString(at index: Int) -> BorrowedBytes? {
-        guard rows[index].form == .string else { return nil }
-        let range = valueRange(index)
-        return bytes.withUnsafeBufferPointer { $0.part(range) }
+    func string(at index: Int) -> BorrowedBytes? {
+        switch rows[index].form {
+        case .string:
+            let range = valueRange(index)
+            return bytes.withUnsafeBufferPointer { $0.part(range) }
+        case .boxed:
+            guard case .string(let string)? = boxes[Int(bytes[rows[index].valueBegin])] else { return nil }
+            return string.withUnsafeBufferPointer { $0 }
+        case .none, .integer, .packed: return nil
+        }
+    }
+
+    /// See `Value.elementCount`.
+    @inline(__always)
+    func elementCount(at index: Int) -> Int {
+        switch rows[index].form {
+        case .none, .string, .integer: return 0
+        case .packed:
+            let start = rows[index].valueBegin
+            return bytes.withUnsafeBufferPointer { PackedBytes.elementCount($0.part(start..<$0.count)) }
+        case .boxed: return box(at: rows[index].valueBegin).elementCount
+        }
     }
 
     /// Adds to a value that is an `.integer`, and returns the sum. Returns nil for other values, and on overflow.
@@ -235,6 +261,31 @@ package struct ValueChunk<Metadata: EntryMetadata>: TableChunk {
         }
     }
 
+    /// Like `setValue` for a `.string`, which must not be borrowed from this chunk. It needs no new memory if it is
+    /// short, or as long as the one that it replaces.
+    @inline(__always)
+    mutating func setString(_ string: BorrowedBytes, at index: Int) {
+        let (form, old) = (rows[index].form, valueRange(index))
+        if string.count <= MemoryCosts.shortMax, form != .boxed {
+            replace(old, of: index, with: string)
+            (rows[index].isPadded, rows[index].form) = (false, .string)
+        } else if form != .boxed || !overwriteBox(Int(bytes[old.lowerBound]), with: string) {
+            setValue(.string(string.owned), at: index)
+        }
+    }
+
+    /// A long string is not overwritten, because that would first copy it if a snapshot shares it.
+    private mutating func overwriteBox(_ place: Int, with string: BorrowedBytes) -> Bool {
+        guard string.count <= 4096 else { return false }
+        return boxes.withUnsafeMutableBufferPointer { boxes in
+            guard case .string(var held)? = boxes[place], held.count == string.count else { return false }
+            boxes[place] = nil
+            held.withUnsafeMutableBytes { $0.put(string, at: 0) }
+            boxes[place] = .string(held)
+            return true
+        }
+    }
+
     /// Moves the value out, so that it can be changed in place. Until `setValue`, `isTaken` is true.
     ///
     /// - Parameter spare: memory for the copy of a packed value. It is left empty if it is used.
@@ -257,8 +308,9 @@ package struct ValueChunk<Metadata: EntryMetadata>: TableChunk {
     func isTaken(at index: Int) -> Bool { rows[index].isTaken }
 
     /// The estimated memory of the value in bytes.
+    @inline(__always)
     func valueBytes(at index: Int, _ costs: MemoryCosts) -> Int {
-        rows[index].form == .string ? costs.text(valueRange(index).count) : costs.value(value(at: index))
+        string(at: index).map { costs.text($0.count) } ?? costs.value(value(at: index))
     }
 
     /// The same for the key and its deadline.
@@ -283,6 +335,22 @@ package struct ValueChunk<Metadata: EntryMetadata>: TableChunk {
     @inline(__always)
     func addresses(ofEntry index: Int) -> (Address, Address) {
         (bytes.address(of: Int(rows[index].begin)), bytes.address(of: end(of: index) - 1))
+    }
+
+    /// The box of a value that has one.
+    @inline(__always)
+    func addressOfBox(_ index: Int) -> Address {
+        rows[index].form == .boxed ? boxes.address(of: Int(bytes[rows[index].valueBegin])) : nil
+    }
+
+    /// The elements of a long string. This reads its box, but not its length, which lies before them.
+    @inline(__always)
+    func addressOfLongString(_ index: Int) -> Address {
+        guard rows[index].form == .boxed else { return nil }
+        return boxes.withUnsafeBufferPointer { boxes in
+            guard case .string(let string)? = boxes[Int(bytes[rows[index].valueBegin])] else { return nil }
+            return string.address(of: 0)
+        }
     }
 
     // MARK: Boxes
@@ -329,7 +397,7 @@ package struct ValueChunk<Metadata: EntryMetadata>: TableChunk {
 
     // MARK: Entries
 
-    package mutating func append(_ key: [UInt8], _ content: Metadata) {
+    package mutating func append(_ key: some ByteString, _ content: Metadata) {
         let (index, end) = (rows.count, bytes.count)
         let isLong = key.count > MemoryCosts.shortMax
         // Automatic growth would allocate more entries than a chunk can hold.
@@ -338,9 +406,9 @@ package struct ValueChunk<Metadata: EntryMetadata>: TableChunk {
             Row(begin: UInt16(end), keyCount: isLong ? ValueChunk.long : UInt8(key.count), fixed: content.fixed)
         )
         if isLong {
-            replace(end..<end, of: index, number: addBox(.string(key)))
+            replace(end..<end, of: index, number: addBox(.string(key.owned)))
         } else {
-            key.withUnsafeBufferPointer { replace(end..<end, of: index, with: $0) }
+            key.borrow { replace(end..<end, of: index, with: $0) }
         }
         if content.expiresAt != 0 { setDeadline(index, content.expiresAt) }
     }

@@ -71,7 +71,7 @@ extension HashTable where Chunk == ObjectChunk {
     }
 
     @discardableResult
-    mutating func insert(_ key: [UInt8], _ value: Value, _ object: Keyspace.Object) -> Int32 {
+    mutating func insert(_ key: some ByteString, _ value: Value, _ object: Keyspace.Object) -> Int32 {
         let slot = insert(key, object)
         setValue(value, at: slot)
         return slot
@@ -96,13 +96,15 @@ extension HashTable where Chunk == ValueChunk<NoMetadata> {
     }
 
     /// Returns nil if there is no such field. Makes no copy of the table (see `find(_:in:)`).
-    static func withValue<R>(of field: [UInt8], in table: borrowing HashTable, _ body: (BorrowedBytes) -> R) -> R? {
+    static func withValue<R>(of field: some ByteString, in table: borrowing HashTable, _ body: (BorrowedBytes) -> R)
+        -> R?
+    {
         guard let slot = table.find(field) else { return nil }
         return table.withValue(at: slot, body)
     }
 
-    mutating func setValue(_ value: [UInt8], at slot: Int32) {
-        change(slot) { chunk, index in chunk.setValue(.string(value), at: index) }
+    mutating func setValue(_ value: some ByteString, at slot: Int32) {
+        value.borrow { value in change(slot) { chunk, index in chunk.setString(value, at: index) } }
     }
 
     /// The estimated memory of a table with this many entries, whose members and values have `payload` bytes.

@@ -41,7 +41,7 @@ package struct ExpiryHorizon {
             guard let row = call.next().flatMap(commands.find) else { return false }
             guard namesAllKeys(row, of: commands) else { return !blindCommands.contains(commands.rows[row].name) }
             // An argument that only looks like an expiring key costs a needless wait.
-            while let argument = call.nextInPlace() { if expires(call.database, argument) { return true } }
+            while let word = call.next() { if expires(call.database, UnsafeRawBufferPointer(word)) { return true } }
             return false
         }
     }

@@ -21,6 +21,11 @@ struct ExpiryQueue: Sendable {
     init() {}
 
     var isMostlyStale: Bool { rows.count > 1024 && count * 2 < rows.count }
+
+    /// True if the heap is worth rebuilding although nothing is due, which takes a pass over all keys. Otherwise keys
+    /// whose long times to live are renewed all the time would let it grow until the first of them ends.
+    func isBloated(forKeys keys: Int) -> Bool { rows.count > 65_536 + 4 * keys }
+
     var firstDeadline: Int64? { rows.count > 0 ? rows[0].deadline : nil }
 
     /// The number of all rows, including stale ones.

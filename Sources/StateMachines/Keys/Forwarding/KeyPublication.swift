@@ -25,18 +25,19 @@ package struct KeyPublication: Equatable, Sendable {
     package static let shardPrefix = Array("\u{1}shard:".utf8)
 
     /// Returns nil if no channel can have this name.
-    init?(channel: [UInt8], _ payload: [UInt8], isSharded: Bool) {
+    init?(channel: BorrowedBytes, _ payload: BorrowedBytes, isSharded: Bool) {
         guard !channel.isEmpty, channel.count <= KeyPublication.channelMax,
             !channel.starts(with: KeyPublication.shardPrefix)
         else { return nil }
-        self.channel = isSharded ? KeyPublication.shardPrefix + channel : channel
-        self.payload = payload
+        self.channel = isSharded ? KeyPublication.shardPrefix + channel : channel.owned
+        self.payload = payload.owned
     }
 }
 
 extension Keyspace {
     /// Publishes a script's message. Returns an error if its room is stored and the forwarding queue cannot take it.
     mutating func publish(_ publication: KeyPublication) -> String? {
+        recorder.abandon()
         var publication = publication
         if messages.channels.contains(publication.channel) {
             guard !messages.isFull else { return ForwardingQueue.refusal }

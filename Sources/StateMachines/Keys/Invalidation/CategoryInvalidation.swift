@@ -73,7 +73,7 @@ package struct InvalidationStep {
     }
 
     static func run(_ keys: inout Keyspace, _ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
-        guard call.count == 2, let invalidations = call[1].withUnsafeBytes({ try? decode($0) }) else {
+        guard call.count == 2, let invalidations = try? decode(UnsafeRawBufferPointer(call[1])) else {
             throw .message("ERR malformed invalidation")
         }
         var sweep = InvalidationSweep.step

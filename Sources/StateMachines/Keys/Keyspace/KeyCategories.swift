@@ -59,16 +59,16 @@ package struct KeyCategories: Equatable, Sendable {
 
     var isEmpty: Bool { rows.isEmpty }
 
-    func index(of key: [UInt8]) -> Int? { prefixes.longestMatch(of: key[...]) }
+    func index(of key: some ByteString) -> Int? { prefixes.longestMatch(of: key.owned[...]) }
 
     /// The index of the key's category, if invalidating that may remove the key.
-    func index(ofRemovable key: [UInt8]) -> Int? {
-        index(of: key).flatMap { graph.mayRemove(key, ofCategory: $0) ? $0 : nil }
+    func index(ofRemovable key: some ByteString) -> Int? {
+        index(of: key).flatMap { graph.mayRemove(key.owned, ofCategory: $0) ? $0 : nil }
     }
 
     /// Applies the category's rules to the deadline that a command requested. Times are in milliseconds since 1970; 0:
     /// none.
-    func deadline(of key: [UInt8], wanted: Int64, now: Int64, _ random: inout Xoshiro256) -> Int64 {
+    func deadline(of key: some ByteString, wanted: Int64, now: Int64, _ random: inout Xoshiro256) -> Int64 {
         guard let index = index(of: key) else { return wanted }
         let row = rows[index]
         var life = wanted == 0 ? row.timeToLive : max(0, wanted - now)

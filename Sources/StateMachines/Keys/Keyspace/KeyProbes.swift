@@ -49,7 +49,7 @@ extension KeyPartition {
                 let database = try KeyBatch.readDatabase(&reader)
                 let count = try reader.readCount(limit: KeyBatch.argumentsMax, "arguments")
                 for index in 0..<count {
-                    let argument = try reader.readRaw(count: try reader.readCount(limit: .max, "argument"))
+                    let argument = try reader.readBytesInPlace()
                     guard index == 1, probes.rows.isEmpty ? begin(&probes, in: database) : probes.database == database
                     else { continue }
                     probes.rows.append(KeyProbes.Probe(hash: ObjectTable.hash(argument, probes.seed)))
@@ -62,7 +62,9 @@ extension KeyPartition {
     package func prefetch(_ probes: inout KeyProbes) {
         defer { probes.rows.removeAll(keepingCapacity: true) }
         // The waits of a single lookup have nothing to overlap with.
-        if probes.rows.count > 1 { keyspace.databases[probes.database].objects.prefetch(&probes.rows) }
+        guard probes.rows.count > 1 else { return }
+        let database = probes.database
+        probes.rows.withUnsafeMutableBufferPointer { keyspace.databases[database].objects.prefetch($0) }
     }
 
     /// Returns false if the database is too small. Never inlined: any access to a table copies it first.
@@ -77,44 +79,53 @@ extension KeyPartition {
 
 extension Keyspace.Database {
     /// Prefetches the memory that the lookups of one command's keys will read.
-    func prefetch(_ keys: ArraySlice<[UInt8]>) {
+    mutating func prefetch(_ keys: Arguments) {
         guard keys.count >= 4, objects.count >= KeyProbes.smallTable else { return }
         let seed = objects.seed
-        var probes = keys.map { key in KeyProbes.Probe(hash: key.withUnsafeBytes { ObjectTable.hash($0, seed) }) }
-        objects.prefetch(&probes)
+        withUnsafeTemporaryAllocation(of: KeyProbes.Probe.self, capacity: keys.count) { probes in
+            for index in keys.indices {
+                let hash = ObjectTable.hash(UnsafeRawBufferPointer(keys[index]), seed)
+                probes.initializeElement(at: index, to: KeyProbes.Probe(hash: hash))
+            }
+            objects.prefetch(probes)
+        }
     }
 }
 
 extension HashTable where Chunk == ObjectChunk {
     /// Loads what lookups of these hashes will read. Each step asks for the memory of the next one, which has arrived
     /// by the time that all other keys have taken the step, too.
-    fileprivate func prefetch(_ probes: inout [KeyProbes.Probe]) {
-        probes.withUnsafeMutableBufferPointer { rows in
-            for row in rows { heads.address(of: bucket(row.hash))?.prefetch() }
-            for row in rows.indices {
-                rows[row].slot = heads[bucket(rows[row].hash)]
-                prefetchLink(rows[row].slot)
+    fileprivate func prefetch(_ rows: UnsafeMutableBufferPointer<KeyProbes.Probe>) {
+        for row in rows { heads.address(of: bucket(row.hash))?.prefetch() }
+        for row in rows.indices {
+            rows[row].slot = heads[bucket(rows[row].hash)]
+            prefetchLink(rows[row].slot)
+        }
+        // A bucket has one entry on average, and few have more than four.
+        for _ in 0..<4 {
+            for row in rows.indices where rows[row].slot >= 0 && !rows[row].isFound {
+                let next = next(rows[row].slot, unless: rows[row].hash)
+                (rows[row].isFound, rows[row].slot) = (next == rows[row].slot, next)
+                if rows[row].isFound { prefetchChunk(next) } else { prefetchLink(next) }
             }
-            // A bucket has one entry on average, and few have more than four.
-            for _ in 0..<4 {
-                for row in rows.indices where rows[row].slot >= 0 && !rows[row].isFound {
-                    let next = next(rows[row].slot, unless: rows[row].hash)
-                    (rows[row].isFound, rows[row].slot) = (next == rows[row].slot, next)
-                    if rows[row].isFound { prefetchChunk(next) } else { prefetchLink(next) }
-                }
-            }
-            for row in rows where row.isFound {
-                let (rowsHeader, own, next, bytesHeader) = read(row.slot) { $0.addresses(ofRow: $1) }
-                rowsHeader?.prefetch()
-                own?.prefetch()
-                next?.prefetch()
-                bytesHeader?.prefetch()
-            }
-            for row in rows where row.isFound {
-                let (key, end) = read(row.slot) { $0.addresses(ofEntry: $1) }
-                key?.prefetch()
-                end?.prefetch()
-            }
+        }
+        for row in rows where row.isFound {
+            let (rowsHeader, own, next, bytesHeader) = read(row.slot) { $0.addresses(ofRow: $1) }
+            rowsHeader?.prefetch()
+            own?.prefetch()
+            next?.prefetch()
+            bytesHeader?.prefetch()
+        }
+        for row in rows where row.isFound {
+            let (key, end) = read(row.slot) { $0.addresses(ofEntry: $1) }
+            key?.prefetch()
+            end?.prefetch()
+        }
+        for row in rows where row.isFound { read(row.slot) { $0.addressOfBox($1) }?.prefetch() }
+        for row in rows where row.isFound {
+            guard let string = read(row.slot, { $0.addressOfLongString($1) }) else { continue }
+            // The processor follows a longer one by itself.
+            for offset in stride(from: -24, to: 320, by: 64) { (string + offset).prefetch() }
         }
     }
 }

@@ -16,7 +16,7 @@ package struct KeyShare: Equatable, Sendable {
 
     var isWhole: Bool { partitions == 1 }
 
-    func contains(_ key: [UInt8]) -> Bool {
+    func contains(_ key: some ByteString) -> Bool {
         KeyShare.partition(ofSlot: HashSlot.slot(of: key), partitions) == partition
     }
 

@@ -24,9 +24,19 @@ extension Keyspace {
         return run(row, call, &reply)
     }
 
-    /// Runs the command of this row, which the keyspace's feature level includes.
     @discardableResult
+    package mutating func execute(_ call: StoredCall, _ reply: inout RESPWriter) -> Outcome {
+        call.lend { execute($0, &reply) }
+    }
+
+    /// Runs the command of this row, which the keyspace's feature level includes.
+    @discardableResult @inline(__always)
     mutating func run(_ row: Int, _ call: Call, _ reply: inout RESPWriter) -> Outcome {
+        recorder.isActive ? runRecording(row, call, &reply) : perform(row, call, &reply)
+    }
+
+    /// Like `run`, but the recorder does not see this command itself.
+    mutating func perform(_ row: Int, _ call: Call, _ reply: inout RESPWriter) -> Outcome {
         let mark = reply.count
         counted = (-1, -1)
         reply.spellsOutWholeDoubles = hasRedis8Commands
@@ -60,6 +70,7 @@ extension Keyspace {
         let kind = isReading ? .read : commands.rows[row].replyKind
         reply.error(kind.refusal(limit: limits.replyBytes) + aftermath(of: call))
         hasRefusedReply = true
+        recorder.abandon()
     }
 
     /// A limit can stop a script after its first write, and the error must not suggest that it has done nothing.
@@ -75,9 +86,12 @@ extension Keyspace {
     /// `call` runs again exactly as it is given here. A command that means "from now on" must therefore contain an
     /// absolute position (XREAD `$`). It only runs if the value of the changed key has the given `type` (as `TYPE`
     /// names it; nil: any).
+    ///
+    /// - Parameter replacing: arguments that the command has instead of its own when it runs again.
     mutating func block(
         _ call: Call,
-        at keys: [[UInt8]],
+        replacing: [Int: [UInt8]] = [:],
+        at keys: Arguments,
         for type: String? = nil,
         until deadline: Int64,
         onTimeout: Waiters.Timeout,
@@ -91,12 +105,14 @@ extension Keyspace {
         guard waiters.count < Keyspace.waitersMax || call.isRetry else {
             throw .message("ERR max number of blocked clients reached")
         }
+        var stored = StoredCall(call)
+        for (index, argument) in replacing { stored.arguments[index] = argument }
         waiters.add(
             waiter,
             Waiters.Waiter(
-                call: call,
+                call: stored,
                 version: reply.version,
-                keys: keys.map { DatabaseKey(database: call.database, key: $0) },
+                keys: keys.map { DatabaseKey(database: call.database, key: $0.owned) },
                 type: type,
                 deadline: deadline,
                 onTimeout: onTimeout,
@@ -110,7 +126,7 @@ extension Keyspace {
     package static let waitersMax = 100_000
 
     /// Converts the timeout of a blocking command, in seconds with a fraction, to a deadline. 0 stays 0.
-    func blockDeadline(seconds text: [UInt8]) throws(CommandError) -> Int64 {
+    func blockDeadline(seconds text: BorrowedBytes) throws(CommandError) -> Int64 {
         guard let seconds = Decimal.double(text) else {
             throw .message("ERR timeout is not a float or out of range")
         }
@@ -122,7 +138,14 @@ extension Keyspace {
     }
 
     /// Runs the commands that wait for changed keys, first come, first served, until none of them can proceed.
-    package mutating func serveWaiters() {
+    @inline(__always)
+    package mutating func serveWaiters() { if waiters.hasChanged { serveChanged() } }
+
+    @inline(never)
+    private mutating func serveChanged() {
+        if recorder.isActive { recorder.note(.serve) }
+        recorder.pause()
+        defer { recorder.resume() }
         while waiters.hasChanged {
             for key in waiters.takeChanged() { serveWaiters(at: key) }
         }
@@ -145,21 +168,23 @@ extension Keyspace {
     }
 
     private mutating func retry(_ id: WaiterID, _ waiter: Waiters.Waiter) {
-        var call = waiter.call
-        call.isRetry = true
         var writer = RESPWriter(version: waiter.version)
         writer.limit = limits.replyBytes
         // A refusal of this reply is not one of the command that has ended the wait.
         let hadRefusedReply = hasRefusedReply
         defer { hasRefusedReply = hadRefusedReply }
-        let isAdmitted = admits(call.arguments)
-        if !isAdmitted { writer.error(Keyspace.outOfMemory) }
-        if !isAdmitted || execute(call, &writer) == .replied {
-            waiters.remove(id)
-            // All readers of a stream get the same reply, and share its memory.
-            if let last = served.last?.reply, last == writer.bytes { writer.bytes = last }
-            served.append(ServedWaiter(waiter: id, reply: writer.bytes))
+        let outcome = waiter.call.lend { call -> Outcome in
+            var call = call
+            call.isRetry = true
+            if admits(call[0]) { return execute(call, &writer) }
+            writer.error(Keyspace.outOfMemory)
+            return .replied
         }
+        guard outcome == .replied else { return }
+        waiters.remove(id)
+        // All readers of a stream get the same reply, and share its memory.
+        let (reply, last) = (writer.buffer.take(), served.last?.reply)
+        served.append(ServedWaiter(waiter: id, reply: last.flatMap { $0 == reply ? $0 : nil } ?? reply))
     }
 
     /// Answers the waiters that have timed out.

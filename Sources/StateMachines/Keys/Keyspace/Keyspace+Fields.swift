@@ -3,7 +3,7 @@
 extension Keyspace {
     /// Removes up to `limit` fields of the hash at `slot` that are past their deadlines. The hash is deleted with its
     /// last field. Returns how many there were; 0 for other values.
-    mutating func expireFields(_ database: Int, _ key: [UInt8], _ slot: Int32, limit: Int) -> Int {
+    mutating func expireFields(_ database: Int, _ key: some ByteString, _ slot: Int32, limit: Int) -> Int {
         let first = databases[database].objects.nextDeadline(at: slot)
         guard first != 0, first <= now else { return 0 }
         // The value is taken out of the table, so that it changes in place.

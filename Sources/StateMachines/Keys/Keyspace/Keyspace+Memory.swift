@@ -55,16 +55,21 @@ extension Keyspace {
     /// Notes that a command has used a key. If the command is in the log, every replica notes it. If it is a read
     /// outside of the log, only the owner does, and tells the others in its next entry, at most once a second for each
     /// key.
-    mutating func noteUse(_ database: Int, _ key: [UInt8], _ slot: Int32) {
+    @inline(__always)
+    mutating func noteUse(_ database: Int, _ key: some ByteString, _ found: Database.Found) {
+        if case .time(let now) = usedNow, now == (isReading ? found.object.usedAt : found.object.loggedUse) { return }
+        key.borrow { noteNewUse(database, $0, found.slot) }
+    }
+
+    @inline(never)
+    private mutating func noteNewUse(_ database: Int, _ key: BorrowedBytes, _ slot: Int32) {
         guard case .time(let now) = usedNow else { return countUse(database, key, slot) }
-        if isReading {
-            guard databases[database].object(at: slot).usedAt != now else { return }
-            databases[database].objects.change(slot) { chunk, index in chunk.changeFixed(at: index) { $0.usedAt = now }
-            }
-            if configuration.maxMemory != 0, configuration.maxMemoryPolicy.isLRU { uses.note(database, key) }
-        } else if databases[database].object(at: slot).loggedUse != now {
-            databases[database].objects[slot].note(now)
+        let isReading = isReading
+        databases[database].objects.change(slot) { chunk, index in
+            chunk.changeFixed(at: index) { if isReading { $0.usedAt = now } else { $0.note(now) } }
         }
+        if isReading, configuration.maxMemory != 0, configuration.maxMemoryPolicy.isLRU { uses.note(database, key) }
+        if recorder.isActive { recorder.noteUse(database, key) }
     }
 
     /// Counts a use of the key for the LFU policies, once for each command.
@@ -72,7 +77,7 @@ extension Keyspace {
     /// A read outside of the log only changes the count that the owner shows. When that is above the count that the log
     /// knows of, the next entry tells all replicas to raise theirs. The higher the count is, the less often that
     /// happens, so a key that is read all the time takes little space in the log. Replicas apply it without randomness.
-    mutating func countUse(_ database: Int, _ key: [UInt8], _ slot: Int32) {
+    mutating func countUse(_ database: Int, _ key: some ByteString, _ slot: Int32) {
         guard counted != (database, slot) else { return }
         counted = (database, slot)
         let object = databases[database].object(at: slot)
@@ -89,16 +94,17 @@ extension Keyspace {
     }
 
     /// Notes that a client has read the key at the owner.
-    mutating func use(_ database: Int, _ key: [UInt8]) {
-        guard let slot = slot(database, key) else { return }
-        guard configuration.maxMemoryPolicy.isLFU else { return noteUse(database, key, slot) }
+    mutating func use(_ database: Int, _ key: some ByteString) {
+        guard let found = databases[database].findLive(key, at: now) else { return }
+        guard configuration.maxMemoryPolicy.isLFU else { return noteUse(database, key, found) }
+        let slot = found.slot
         var frequency = frequency(of: databases[database].objects[slot].loggedUse)
         frequency.raise()
         databases[database].objects[slot].note(frequency.field)
     }
 
     /// Gives a key that has been renamed or moved the frequency that it had before.
-    mutating func keepFrequency(of object: Object, _ database: Int, _ key: [UInt8]) {
+    mutating func keepFrequency(of object: Object, _ database: Int, _ key: some ByteString) {
         guard configuration.maxMemoryPolicy.isLFU, let slot = slot(database, key) else { return }
         databases[database].objects[slot].note(object.loggedUse)
     }
@@ -125,17 +131,23 @@ extension Keyspace {
     static let outOfMemory = "OOM command not allowed when used memory > 'maxmemory'."
 
     /// Evicts keys before a logged command. Returns false if memory is still full and the command may need more.
-    mutating func admits(_ arguments: [[UInt8]]) -> Bool {
-        if configuration.maxMemory == 0 || isReading || evictIfNeeded(limit: Keyspace.evictionLimit) { return true }
+    @inline(__always)
+    mutating func admits(_ name: BorrowedBytes) -> Bool { configuration.maxMemory == 0 || admitsUnderLimit(name) }
+
+    @inline(never)
+    private mutating func admitsUnderLimit(_ name: BorrowedBytes) -> Bool {
+        guard !isReading, isOverLimit else { return true }
+        if recorder.isActive { recorder.note(.evict) }
+        if evictIfNeeded(limit: Keyspace.evictionLimit) { return true }
         // Replicas that do not know a command yet let it pass, and answer that it is unknown. This one must do so too.
-        guard let row = commands.find(arguments[0]), commands.rows[row].level <= level else { return true }
+        guard let row = commands.find(name), commands.rows[row].level <= level else { return true }
         return !commands.rows[row].takesMemory
     }
 
     private var isOverLimit: Bool { configuration.maxMemory != 0 && Int64(memoryEstimate) > configuration.maxMemory }
 
     /// True if the limit is exceeded and no key may be evicted.
-    var isOutOfMemory: Bool { isOverLimit && !canEvict }
+    @inline(__always) var isOutOfMemory: Bool { configuration.maxMemory != 0 && isOverLimit && !canEvict }
 
     /// True if the limit is exceeded and there is a key that may be evicted.
     var canEvict: Bool {
@@ -245,12 +257,12 @@ struct UsedKeys: Sendable {
     /// The index of the oldest key, once there are `countMax`.
     private var oldest = 0
 
-    mutating func note(_ database: Int, _ key: [UInt8]) {
+    mutating func note(_ database: Int, _ key: some ByteString) {
         guard key.count <= UsedKeys.keyBytesMax else { return }
         if keys.count < UsedKeys.countMax {
-            keys.append((database, key))
+            keys.append((database, key.owned))
         } else {
-            keys[oldest] = (database, key)
+            keys[oldest] = (database, key.owned)
             oldest = (oldest + 1) % UsedKeys.countMax
         }
     }

@@ -86,6 +86,8 @@ package struct Keyspace: Sendable {
     var changes: KeyChanges?
     /// Large values that were removed. Freeing them takes long, so the caller may do it elsewhere.
     var garbage: (values: [Value], bytes: Int) = ([], 0)
+    /// Lent by the owner while it applies an entry.
+    var recorder = ShortcutRecorder()
 
     /// What a database knows about a key, besides its value.
     package struct Object: Sendable {
@@ -122,6 +124,8 @@ package struct Keyspace: Sendable {
     struct DatabaseKey: Hashable, Sendable {
         var database: Int
         var key: [UInt8]
+
+        func _rawHashValue(seed: Int) -> Int { key.withUnsafeBytes { QuickHash.key($0, seed: seed ^ database) } }
     }
 
     /// `seed` is for the hash tables. It is the same on all replicas.
@@ -150,16 +154,21 @@ package struct Keyspace: Sendable {
     }
 
     /// Counts the event for all keys, and for the category of this one.
-    mutating func count(_ event: KeyUseCounts.Event, _ key: [UInt8]) {
+    @inline(__always)
+    mutating func count(_ event: KeyUseCounts.Event, _ key: some ByteString) {
         statistics.total.add(event)
-        guard !categories.isEmpty, let index = categories.index(of: key) else { return }
-        statistics.categories[index].add(event)
+        if !categories.isEmpty { key.borrow { count(event, inCategoryOf: $0) } }
+    }
+
+    @inline(never)
+    private mutating func count(_ event: KeyUseCounts.Event, inCategoryOf key: BorrowedBytes) {
+        if let index = categories.index(of: key) { statistics.categories[index].add(event) }
     }
 
     // MARK: Reading
 
     /// Returns the slot of a key, even if it is past its deadline.
-    func find(_ database: Int, _ key: [UInt8]) -> Int32? {
+    func find(_ database: Int, _ key: some ByteString) -> Int32? {
         databases.withUnsafeBufferPointer { ObjectTable.find(key, in: $0[database].objects) }
     }
 
@@ -168,7 +177,8 @@ package struct Keyspace: Sendable {
     }
 
     /// Returns the slot of a live key.
-    func slot(_ database: Int, _ key: [UInt8]) -> Int32? {
+    @inline(__always)
+    func slot(_ database: Int, _ key: some ByteString) -> Int32? {
         guard let slot = find(database, key) else { return nil }
         let deadline = databases[database].objects[slot].expiresAt
         guard deadline == 0 || deadline > now else { return nil }
@@ -177,30 +187,31 @@ package struct Keyspace: Sendable {
         return isFullyExpired ? nil : slot
     }
 
-    func exists(_ database: Int, _ key: [UInt8]) -> Bool { slot(database, key) != nil }
+    func exists(_ database: Int, _ key: some ByteString) -> Bool { slot(database, key) != nil }
 
     /// Returns the value of a live key without counting a hit or a miss.
-    func peek(_ database: Int, _ key: [UInt8]) -> Value? {
+    func peek(_ database: Int, _ key: some ByteString) -> Value? {
         slot(database, key).map { value(database, at: $0) }
     }
 
+    @inline(__always)
     var usedNow: KeyUse {
         configuration.maxMemoryPolicy.isLFU ? .firstOf(UseFrequency(now: now)) : .time(UInt32(clamping: now / 1000))
     }
 
     /// Returns the value of a live key and counts a hit or a miss, for commands that read. `touches` is false for
     /// commands that do not count as a use of the key.
-    mutating func lookUp(_ database: Int, _ key: [UInt8], touches: Bool = true) -> Value? {
+    mutating func lookUp(_ database: Int, _ key: some ByteString, touches: Bool = true) -> Value? {
         guard let slot = lookUpSlot(database, key, touches: touches) else { return nil }
         return databases[database].value(at: slot)
     }
 
     /// The same, but returns the slot of the key.
-    mutating func lookUpSlot(_ database: Int, _ key: [UInt8], touches: Bool = true) -> Int32? {
-        if let slot = databases[database].liveSlot(key, at: now) {
+    mutating func lookUpSlot(_ database: Int, _ key: some ByteString, touches: Bool = true) -> Int32? {
+        if let found = databases[database].findLive(key, at: now) {
             count(.hit, key)
-            if touches { noteUse(database, key, slot) }
-            return slot
+            if touches { noteUse(database, key, found) }
+            return found.slot
         }
         count(.miss, key)
         if configuration.notifies(.miss) { notify(.miss, "keymiss", database, key) }
@@ -208,7 +219,9 @@ package struct Keyspace: Sendable {
     }
 
     /// Returns the container of type `V` at a live key, or nil if the key is missing.
-    mutating func lookUp<V: ContainerValue>(_: V.Type, _ database: Int, _ key: [UInt8]) throws(CommandError) -> V? {
+    mutating func lookUp<V: ContainerValue>(_: V.Type, _ database: Int, _ key: some ByteString) throws(CommandError)
+        -> V?
+    {
         guard let value = lookUp(database, key) else { return nil }
         guard let container = V.unwrap(value) else { throw .wrongType }
         return container
@@ -219,15 +232,14 @@ package struct Keyspace: Sendable {
     /// Removes the key if it is past its deadline, or those of its fields that are. Every command that writes to a key
     /// calls this first. Returns the key's slot if it exists.
     @discardableResult
-    mutating func expireIfDue(_ database: Int, _ key: [UInt8]) -> Int32? {
-        guard let (slot, isDue, areFieldsDue) = databases[database].find(key, at: now) else {
-            return nil
-        }
-        if isDue {
+    mutating func expireIfDue(_ database: Int, _ key: some ByteString) -> Int32? {
+        guard let found = databases[database].find(key, at: now) else { return nil }
+        let slot = found.slot
+        if found.isDue {
             expire(database, key)
             return nil
         }
-        if areFieldsDue, expireFields(database, key, slot, limit: .max) > 0,
+        if found.areFieldsDue, expireFields(database, key, slot, limit: .max) > 0,
             !databases[database].objects.holds(key, at: slot)
         {
             return nil
@@ -236,7 +248,7 @@ package struct Keyspace: Sendable {
         return slot
     }
 
-    private mutating func expire(_ database: Int, _ key: [UInt8]) {
+    private mutating func expire(_ database: Int, _ key: some ByteString) {
         remove(database, key)
         count(.expiry, key)
         notify(.expired, "expired", database, key)
@@ -250,7 +262,7 @@ package struct Keyspace: Sendable {
     mutating func modify<V: ContainerValue, R>(
         _: V.Type,
         _ call: Call,
-        _ key: [UInt8],
+        _ key: some ByteString,
         creating: Bool,
         _ body: (inout V, inout Keyspace) throws(CommandError) -> R
     ) throws(CommandError) -> R? {
@@ -262,7 +274,7 @@ package struct Keyspace: Sendable {
     mutating func modify<V: ContainerValue, R>(
         _: V.Type,
         _ database: Int,
-        _ key: [UInt8],
+        _ key: some ByteString,
         at known: Int32?,
         creating: Bool,
         _ body: (inout V, inout Keyspace) throws(CommandError) -> R
@@ -293,7 +305,7 @@ package struct Keyspace: Sendable {
         }
         if case .success(.some) = result { change.isDone = true }
         // As in Redis, WATCH ignores a change of a stream's groups. Those who keep copies of keys must not.
-        if V.staysWhenEmpty, change.isDone { changes?.note(key) }
+        if V.staysWhenEmpty, change.isDone { changes?.note(key.owned) }
         putBack(&taken, at: slot, database, key, change)
         switch result {
         case .success(let done?): return done
@@ -319,7 +331,7 @@ package struct Keyspace: Sendable {
         _ taken: inout Value,
         at known: Int32,
         _ database: Int,
-        _ key: [UInt8],
+        _ key: some ByteString,
         _ change: ValueChange
     ) {
         var slot = known
@@ -354,45 +366,69 @@ package struct Keyspace: Sendable {
     /// Sets the value of `key`. With `keepsDeadline`, its time to live stays the same.
     mutating func store(
         _ database: Int,
-        _ key: [UInt8],
+        _ key: some ByteString,
         _ value: Value,
         expiresAt: Int64 = 0,
         keepsDeadline: Bool = false
     ) {
+        if value.isLongString { hasLongStrings = true }
+        let size = (costs.value(value), value.nextDeadline)
+        store(database, key, size, keepsDeadline ? nil : expiresAt, orIfNew: expiresAt) { $0.setValue(value, at: $1) }
+    }
+
+    /// The same for a string that may be a number.
+    mutating func store(
+        _ database: Int,
+        _ key: BorrowedBytes,
+        string: BorrowedBytes,
+        expiresAt: Int64 = 0,
+        keepsDeadline: Bool = false
+    ) {
+        if string.count >= Value.longString || string.count <= 20 && Decimal.integer(string) != nil {
+            return store(database, key, Value(string: string), expiresAt: expiresAt, keepsDeadline: keepsDeadline)
+        }
+        store(database, key, (costs.text(string.count), 0), keepsDeadline ? nil : expiresAt, orIfNew: expiresAt) {
+            $0.setString(string, at: $1)
+        }
+    }
+
+    /// - Parameters:
+    ///   - value: the estimated memory of what `put` stores, and the earliest deadline of its fields.
+    ///   - deadline: nil: a key that exists keeps its own.
+    @inline(__always)
+    private mutating func store(
+        _ database: Int,
+        _ key: some ByteString,
+        _ value: (bytes: Int, nextDeadline: Int64),
+        _ deadline: Int64?,
+        orIfNew firstDeadline: Int64,
+        _ put: (inout ObjectChunk, _ index: Int) -> Void
+    ) {
         let known = expireIfDue(database, key)
         version &+= 1
-        let costs = costs
-        let nextDeadline = value.nextDeadline
-        if value.isLongString { hasLongStrings = true }
-        var former: (bytes: Int, nextDeadline: Int64)?
+        let (version, use, costs) = (version, usedNow, costs)
+        var former = (bytes: 0, nextDeadline: Int64(0))
         if let known { former = databases[database].measureValue(at: known, costs) }
-        if nextDeadline != former?.nextDeadline ?? 0 { databases[database].hashDeadlines[key] = nextDeadline }
-        if let slot = known, let former {
-            keepIfLarge(database, at: slot, bytes: former.bytes)
-            keyBytes += costs.value(value) - former.bytes
-            let version = version
-            let use = usedNow
-            databases[database].objects.change(slot) { chunk, index in
-                chunk.setValue(value, at: index)
-                chunk.changeFixed(at: index) { $0.note(version: version, use) }
-            }
-            if !keepsDeadline { setDeadline(database, key, slot, expiresAt) }
-            signalReady(database, key)
-        } else {
-            keyBytes += costs.key(key) + costs.value(value)
-            let slot = databases[database].objects.insert(
-                key,
-                value,
-                Object(version: version, usedAt: usedNow.field)
-            )
-            if expiresAt != 0 || !categories.isEmpty { setDeadline(database, key, slot, expiresAt) }
+        if value.nextDeadline != former.nextDeadline { databases[database].hashDeadlines[key] = value.nextDeadline }
+        if let known { keepIfLarge(database, at: known, bytes: former.bytes) } else { keyBytes += costs.key(key) }
+        keyBytes += value.bytes - former.bytes
+        let slot = known ?? databases[database].objects.insert(key, Object(version: version, usedAt: use.field))
+        databases[database].objects.change(slot) { chunk, index in
+            put(&chunk, index)
+            if known != nil { chunk.changeFixed(at: index) { $0.note(version: version, use) } }
+        }
+        if known == nil {
+            if firstDeadline != 0 || !categories.isEmpty { setDeadline(database, key, slot, firstDeadline) }
             signalNew(database, key, slot)
+        } else {
+            if let deadline { setDeadline(database, key, slot, deadline) }
+            signalReady(database, key)
         }
     }
 
     /// Removes the key without a notification. Returns false if it does not exist.
     @discardableResult
-    mutating func remove(_ database: Int, _ key: [UInt8]) -> Bool {
+    mutating func remove(_ database: Int, _ key: some ByteString) -> Bool {
         guard let slot = find(database, key) else { return false }
         let bytes = databases[database].objects.byteCount(at: slot, costs)
         keyBytes -= bytes
@@ -400,7 +436,9 @@ package struct Keyspace: Sendable {
         if databases[database].objects[slot].expiresAt != 0 { noteStaleDeadline(database, key) }
         if databases[database].objects.nextDeadline(at: slot) != 0 { databases[database].hashDeadlines[key] = 0 }
         databases[database].objects.remove(at: slot)
-        if categories.hasRules { keyBytes += databases[database].categoryIndex.update(key, exists: false, categories) }
+        if categories.hasRules {
+            keyBytes += databases[database].categoryIndex.update(key.owned, exists: false, categories)
+        }
         version &+= 1
         removals[Keyspace.removalBucket(database, key)] = version
         signalReady(database, key)
@@ -419,14 +457,14 @@ package struct Keyspace: Sendable {
     }
 
     /// Notes that a command has changed the value of `key`: WATCH sees a new version, and waiters are checked.
-    mutating func touch(_ database: Int, _ key: [UInt8]) {
+    mutating func touch(_ database: Int, _ key: some ByteString) {
         let isLast = databases[database].holds(key, at: lastChanged)
         let slot = isLast ? lastChanged : databases[database].find(key, at: now)?.slot
         touch(database, key, at: slot)
     }
 
     /// The same if the key's slot is known, or nil because the key is gone.
-    mutating func touch(_ database: Int, _ key: [UInt8], at slot: Int32?) {
+    mutating func touch(_ database: Int, _ key: some ByteString, at slot: Int32?) {
         version &+= 1
         if let slot {
             let version = version
@@ -439,25 +477,23 @@ package struct Keyspace: Sendable {
     }
 
     /// Sets the deadline of the key at `slot`, or clears it (0), as far as the key's category allows.
-    mutating func setDeadline(_ database: Int, _ key: [UInt8], _ slot: Int32, _ wanted: Int64) {
-        let old = databases[database].object(at: slot).expiresAt
+    mutating func setDeadline(_ database: Int, _ key: some ByteString, _ slot: Int32, _ wanted: Int64) {
         let deadline =
             categories.isEmpty ? wanted : categories.deadline(of: key, wanted: wanted, now: now, &random)
+        let old = key.borrow { databases[database].setDeadline(deadline, of: $0, at: slot) }
         if old == deadline { return }
         if old == 0 { keyBytes += costs.deadline } else if deadline == 0 { keyBytes -= costs.deadline }
         if old != 0 { noteStaleDeadline(database, key) }
-        databases[database].objects[slot].expiresAt = deadline
-        if deadline != 0 { databases[database].expires.add(deadline, databases[database].objects.hash(of: key)) }
     }
 
-    private mutating func noteStaleDeadline(_ database: Int, _ key: [UInt8]) {
+    private mutating func noteStaleDeadline(_ database: Int, _ key: some ByteString) {
         databases[database].expires.cancelled(
-            level >= FeatureLevel.keyspaceV2 ? nil : (databases[database].objects.hash(of: key), key)
+            level >= FeatureLevel.keyspaceV2 ? nil : (databases[database].objects.hash(of: key), key.owned)
         )
     }
 
     /// Returns the deadline in milliseconds since 1970, 0 if the key has none, or nil if the key is missing.
-    func deadline(_ database: Int, _ key: [UInt8]) -> Int64? {
+    func deadline(_ database: Int, _ key: some ByteString) -> Int64? {
         slot(database, key).map { databases[database].objects[$0].expiresAt }
     }
 
@@ -491,7 +527,7 @@ package struct Keyspace: Sendable {
         parts.hasDue(time)
             || databases.contains {
                 $0.expires.firstDeadline.map { $0 <= time } ?? false || $0.hashDeadlines.hasDue(time)
-                    || $0.olderCount > 0
+                    || $0.olderCount > 0 || $0.expires.isBloated(forKeys: $0.objects.count)
             }
     }
 
@@ -515,7 +551,7 @@ package struct Keyspace: Sendable {
     }
 
     /// Removes a live key unless its version is above `newest`. The caller takes care of its dependents.
-    mutating func invalidate(_ database: Int, _ key: [UInt8], upToVersion newest: UInt64) -> Bool {
+    mutating func invalidate(_ database: Int, _ key: some ByteString, upToVersion newest: UInt64) -> Bool {
         let wasWatching = exchange(&dependencies.isWatching, with: false)
         defer { dependencies.isWatching = wasWatching }
         guard let slot = expireIfDue(database, key), databases[database].object(at: slot).version <= newest else {
@@ -568,7 +604,7 @@ package struct Keyspace: Sendable {
     // MARK: WATCH
 
     /// Returns the key's version. If it is the same later, nobody has changed the key.
-    package func watchVersion(_ database: Int, _ key: [UInt8]) -> UInt64 {
+    package func watchVersion(_ database: Int, _ key: some ByteString) -> UInt64 {
         if let slot = slot(database, key) { return databases[database].objects[slot].version << 1 | 1 }
         return removals[Keyspace.removalBucket(database, key)] << 1
     }
@@ -577,30 +613,48 @@ package struct Keyspace: Sendable {
     /// change.
     mutating func skipVersions() { version &+= 1 << 32 }
 
-    private static func removalBucket(_ database: Int, _ key: [UInt8]) -> Int {
-        let crc = key.withUnsafeBytes { CRC32C.checksum($0, seed: UInt32(truncatingIfNeeded: database)) }
+    private static func removalBucket(_ database: Int, _ key: some ByteString) -> Int {
+        let crc = key.borrow { CRC32C.checksum(UnsafeRawBufferPointer($0), seed: UInt32(truncatingIfNeeded: database)) }
         return Int(crc) & (removalBuckets - 1)
     }
 
     // MARK: Signals
 
-    private mutating func signalNew(_ database: Int, _ key: [UInt8], _ slot: Int32) {
-        if categories.hasRules { keyBytes += databases[database].categoryIndex.update(key, exists: true, categories) }
+    private mutating func signalNew(_ database: Int, _ key: some ByteString, _ slot: Int32) {
+        if categories.hasRules {
+            keyBytes += databases[database].categoryIndex.update(key.owned, exists: true, categories)
+        }
         notify(.new, "new", database, key)
         touch(database, key, at: slot)
     }
 
     /// Notes a change of the key that a waiter may be waiting for.
-    mutating func signalReady(_ database: Int, _ key: [UInt8]) {
-        changes?.note(key)
-        if dependencies.isWatching { dependencies.note(DatabaseKey(database: database, key: key), categories.graph) }
-        guard !waiters.isEmpty else { return }
-        waiters.noteChange(DatabaseKey(database: database, key: key))
+    @inline(__always)
+    mutating func signalReady(_ database: Int, _ key: some ByteString) {
+        guard changes != nil || dependencies.isWatching || waiters.mayWait(atKeyOfLength: key.count) else { return }
+        signalReady(DatabaseKey(database: database, key: key.owned))
     }
 
-    mutating func notify(_ kind: KeyNotification.Kind, _ event: String, _ database: Int, _ key: [UInt8]) {
+    @inline(never)
+    private mutating func signalReady(_ key: DatabaseKey) {
+        changes?.note(key.key)
+        if dependencies.isWatching { dependencies.note(key, categories.graph) }
+        if !waiters.isEmpty { waiters.noteChange(key) }
+    }
+
+    @inline(__always)
+    mutating func notify(
+        _ kind: KeyNotification.Kind,
+        _ event: @autoclosure () -> String,
+        _ database: Int,
+        _ key: some ByteString
+    ) {
         if kind.isDisjoint(with: [.new, .miss, .expired, .evicted]) { statistics.changes &+= 1 }
-        guard configuration.notifies(kind) else { return }
+        if configuration.notifies(kind) { announce(kind, event(), database, key.owned) }
+    }
+
+    @inline(never)
+    private mutating func announce(_ kind: KeyNotification.Kind, _ event: String, _ database: Int, _ key: [UInt8]) {
         var notification = KeyNotification(
             kind: kind,
             event: event,
@@ -611,61 +665,5 @@ package struct Keyspace: Sendable {
         // Only the owner sees the misses of reads, so they must stay out of the replicated state.
         if messages.channels.hasEvents, !isReading { notification.channels = messages.add(notification) }
         if !notification.channels.isEmpty { notifications.append(notification) }
-    }
-}
-
-/// Counts of hits, misses, expirations, evictions and invalidations.
-package struct KeyUseCounts: Equatable, Sendable {
-    enum Event {
-        case hit
-        case miss
-        case expiry
-        case eviction
-        case invalidation
-    }
-
-    package private(set) var hits: UInt64 = 0
-    package private(set) var misses: UInt64 = 0
-    package private(set) var expired: UInt64 = 0
-    package private(set) var evicted: UInt64 = 0
-    package private(set) var invalidated: UInt64 = 0
-
-    package init() {}
-
-    mutating func add(_ event: Event) {
-        switch event {
-        case .hit: hits &+= 1
-        case .miss: misses &+= 1
-        case .expiry: expired &+= 1
-        case .eviction: evicted &+= 1
-        case .invalidation: invalidated &+= 1
-        }
-    }
-
-    package mutating func add(_ other: KeyUseCounts) {
-        hits &+= other.hits
-        misses &+= other.misses
-        expired &+= other.expired
-        evicted &+= other.evicted
-        invalidated &+= other.invalidated
-    }
-}
-
-/// Counts since the start of this replica. They are not part of the replicated state.
-package struct KeyspaceStatistics: Sendable {
-    package var total = KeyUseCounts()
-    /// In the order of `KeyCategories.rows`.
-    package var categories: [KeyUseCounts] = []
-    /// Approximately what Redis calls dirty: changes of keys by commands (`rdb_changes_since_last_save`).
-    package var changes: UInt64 = 0
-    package var expiredFields = 0
-
-    package init() {}
-
-    /// Resets all counts except `changes`, because unsaved changes stay unsaved.
-    mutating func reset() {
-        expiredFields = 0
-        total = KeyUseCounts()
-        categories = categories.map { _ in KeyUseCounts() }
     }
 }

@@ -32,7 +32,7 @@ struct MemoryCosts: Sendable {
     )
 
     func text(_ count: Int) -> Int { count + (count <= MemoryCosts.shortMax ? shortText : longText) }
-    func key(_ key: [UInt8]) -> Int { row + text(key.count) }
+    func key(_ key: some ByteString) -> Int { row + text(key.count) }
 
     @inline(__always)
     func container(_ content: some ContainerValue) -> Int { usesFootprints ? content.footprint : content.byteEstimate }

@@ -17,8 +17,8 @@ package enum Value: Sendable {
     case taken
 
     /// Creates a string. A canonical integer is stored as `integer`.
-    package init(string bytes: [UInt8]) {
-        if let number = Decimal.integer(bytes) { self = .integer(number) } else { self = .string(bytes) }
+    package init(string bytes: some ByteString) {
+        if let number = Decimal.integer(bytes) { self = .integer(number) } else { self = .string(bytes.owned) }
     }
 
     /// The bytes of a string; nil for other types.

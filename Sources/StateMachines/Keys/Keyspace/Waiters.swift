@@ -5,7 +5,7 @@ import Primitives
 /// 7.2.
 struct Waiters: Sendable {
     struct Waiter: Sendable {
-        var call: Call
+        var call: StoredCall
         var version: UInt8
         var keys: [Keyspace.DatabaseKey]
         /// The type that the command waits for, as `TYPE` names it; nil: any type.
@@ -53,6 +53,8 @@ struct Waiters: Sendable {
 
     private(set) var waiters: [WaiterID: Waiter] = [:]
     private var lines: [Keyspace.DatabaseKey: Line] = [:]
+    /// A bit for the length of each key that has had a line since there were none, modulo 64.
+    private var lengths: UInt64 = 0
     private var deadlines: Deque<Place> = []
     private var arrivals: UInt64 = 0
     /// Keys that may serve a waiter, in the order in which they changed. Each key is listed once.
@@ -63,6 +65,9 @@ struct Waiters: Sendable {
 
     var isEmpty: Bool { waiters.isEmpty }
     var count: Int { waiters.count }
+
+    /// False if nobody waits at a key of this length, which spares most keys the lookup.
+    func mayWait(atKeyOfLength length: Int) -> Bool { lengths & 1 &<< UInt64(truncatingIfNeeded: length) != 0 }
 
     /// Notes that a waiter at the key may be able to proceed.
     mutating func noteChange(_ key: Keyspace.DatabaseKey) {
@@ -98,6 +103,7 @@ struct Waiters: Sendable {
         waiter.keys = waiter.keys.filter { seen.insert($0).inserted }
         for key in waiter.keys {
             lines[key, default: Line()].places.append(Place(arrival: waiter.arrival, id: id))
+            lengths |= 1 &<< UInt64(key.key.count)
             if waiter.wakesOnRemoval { lines[key]?.wakingOnRemoval += 1 }
         }
         if waiter.deadline != 0 {
@@ -115,6 +121,7 @@ struct Waiters: Sendable {
             if waiter.wakesOnRemoval { lines[key]?.wakingOnRemoval -= 1 }
             if lines[key]?.places.isEmpty == true { lines[key] = nil }
         }
+        if lines.isEmpty { lengths = 0 }
         if waiter.deadline != 0 {
             let place = Place(deadline: waiter.deadline, arrival: waiter.arrival, id: id)
             deadlines.remove(at: Waiters.firstIndex(deadlines) { !($0 < place) })
@@ -158,7 +165,7 @@ extension Waiters {
             writer.write(id.session)
             writer.writeVarint(waiter.arrival)
             writer.writeVarint(UInt64(waiter.call.database))
-            writer.writeVarint(UInt64(waiter.call.count))
+            writer.writeVarint(UInt64(waiter.call.arguments.count))
             for argument in waiter.call.arguments { writer.writeBytes(argument) }
             writer.write(waiter.version)
             writer.writeVarint(UInt64(waiter.keys.count))
@@ -197,7 +204,7 @@ extension Waiters {
             add(
                 id,
                 Waiter(
-                    call: Call(arguments, database: database, waiter: id),
+                    call: StoredCall(arguments, database: database, waiter: id),
                     version: version,
                     keys: keys,
                     type: type.isEmpty ? nil : type,

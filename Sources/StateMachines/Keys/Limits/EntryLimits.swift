@@ -13,7 +13,7 @@ package struct EntryLimits: Equatable, Sendable {
     package init(replyBytes: Int, keyBytes: Int) { (self.replyBytes, self.keyBytes) = (replyBytes, keyBytes) }
 
     /// Each limit is a varint of KiB, rounded up. 0 means no limit.
-    func encode(into writer: inout ByteWriter) {
+    func encode(into writer: inout StagedFields) {
         func write(_ bytes: Int) { writer.writeVarint(bytes >= 1 << 60 ? 0 : UInt64(max(1, (bytes + 1023) >> 10))) }
         write(replyBytes)
         write(keyBytes)
@@ -43,7 +43,7 @@ extension Keyspace {
 
     /// Throws unless there is memory for the union of these keys. It has at least the size of the largest, and is built
     /// from a copy of its members.
-    func checkGrowth(byUnionOf keys: ArraySlice<[UInt8]>, in database: Int) throws(CommandError) {
+    func checkGrowth(byUnionOf keys: Arguments, in database: Int) throws(CommandError) {
         guard limits.keyBytes != .max else { return }
         try checkGrowth(by: 2 * keys.reduce(0) { max($0, peek(database, $1).map(costs.value) ?? 0) })
     }

@@ -115,8 +115,8 @@ struct Listpack: Sendable {
 
     /// See `Elements.find`.
     @inline(__always)
-    func find(_ wanted: [UInt8], inPairs: Bool = false) -> Int? {
-        wanted.withUnsafeBufferPointer { wanted in read { $0.find(wanted, inPairs: inPairs) } }
+    func find(_ wanted: some ByteString, inPairs: Bool = false) -> Int? {
+        wanted.borrow { wanted in read { $0.find(wanted, inPairs: inPairs) } }
     }
 
     /// Calls `body` for the elements in a range, until it returns false. Returns false if it has.
@@ -137,14 +137,14 @@ struct Listpack: Sendable {
     // MARK: Mutation
 
     mutating func append(_ element: BorrowedBytes) { replace(count..<count, with: element) }
-    mutating func remove(_ range: Range<Int>) { replace(range, with: nil) }
+    mutating func remove(_ range: Range<Int>) { replace(range, with: nil, nil) }
 
-    mutating func replace(_ range: Range<Int>, with element: [UInt8]) {
-        element.withUnsafeBufferPointer { replace(range, with: $0) }
+    mutating func replace(_ range: Range<Int>, with element: some ByteString) {
+        element.borrow { replace(range, with: $0, nil) }
     }
 
     /// Replaces a range of elements by none, one or two others, which must not be borrowed from this listpack.
-    mutating func replace(_ range: Range<Int>, with first: BorrowedBytes?, _ second: BorrowedBytes? = nil) {
+    mutating func replace(_ range: Range<Int>, with first: BorrowedBytes?, _ second: BorrowedBytes?) {
         precondition(range.lowerBound >= 0 && range.upperBound <= count)
         let sizes = (first?.count ?? 0, second?.count ?? 0)
         if max(sizes.0, sizes.1) > 255, bytes.width == 1 { widen() }

@@ -107,7 +107,7 @@ extension RDBReader {
         guard let entries = entries(words, master) else { return false }
         for (id, pairs) in entries {
             guard id > stream.lastID, !pairs.isEmpty else { return false }
-            stream.append(id, pairs[...], configuration)
+            Arguments.lend(pairs) { stream.append(id, $0, configuration) }
         }
         return true
     }

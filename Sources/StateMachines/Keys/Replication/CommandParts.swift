@@ -23,7 +23,7 @@ struct CommandParts: Sendable {
 
     /// Adds a part that begins at `offset`. Returns false if a part before it is missing, which the log may have lost
     /// together with an owner, or if there is no space.
-    mutating func append(_ part: [UInt8], at offset: Int, to id: WaiterID, _ now: Int64) -> Bool {
+    mutating func append(_ part: some ByteString, at offset: Int, to id: WaiterID, _ now: Int64) -> Bool {
         guard offset == rows[id]?.bytes.count ?? 0, byteCount + part.count <= CommandParts.bytesMax else {
             return false
         }
@@ -39,9 +39,8 @@ struct CommandParts: Sendable {
         byteCount -= bytes.count
         return bytes.withUnsafeBytes { raw in
             var reader = ByteReader(raw)
-            var arguments: [[UInt8]] = []
-            guard (try? KeyBatch.readArguments(&reader, into: &arguments)) != nil, reader.isAtEnd else { return nil }
-            return arguments
+            let arguments = try? KeyBatch.readArguments(&reader)
+            return reader.isAtEnd ? arguments : nil
         }
     }
 
@@ -101,35 +100,20 @@ extension Keyspace {
 
     /// `.run name` runs the command whose parts have come.
     mutating func runParts(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
-        guard let arguments = takeParts(of: call.arguments) else { throw Keyspace.partIsMissing }
-        guard admits(arguments) else { throw .message(Keyspace.outOfMemory) }
-        execute(Call(arguments, database: call.database), &reply)
+        guard let arguments = takeParts(of: call.arguments.owned) else { throw Keyspace.partIsMissing }
+        guard arguments[0].borrow({ admits($0) }) else { throw .message(Keyspace.outOfMemory) }
+        execute(StoredCall(arguments, database: call.database), &reply)
     }
 
-    /// Replaces each `.run` of a transaction by its command. Returns nil if a part is missing.
-    mutating func assembled(
-        _ commands: [(database: Int, arguments: [[UInt8]])]
-    ) -> [(database: Int, arguments: [[UInt8]])]? {
-        guard level >= FeatureLevel.largeCommands, commands.contains(where: { Keyspace.isRun($0.arguments) }) else {
-            return commands
-        }
-        var whole = commands
-        var isWhole = true
-        // All of them are taken, because none of them will be needed again.
-        for index in whole.indices where Keyspace.isRun(whole[index].arguments) {
-            if let arguments = takeParts(of: whole[index].arguments) {
-                whole[index].arguments = arguments
-            } else {
-                isWhole = false
-            }
-        }
-        return isWhole ? whole : nil
+    /// True if the command stands for one whose arguments have come in parts.
+    func isRun(_ name: some ByteString) -> Bool {
+        name.count == 4 && name.elementsEqual(".run".utf8) && level >= FeatureLevel.largeCommands
     }
 
-    private static func isRun(_ arguments: [[UInt8]]) -> Bool { arguments[0].elementsEqual(".run".utf8) }
-
-    private mutating func takeParts(of run: [[UInt8]]) -> [[UInt8]]? {
+    /// Removes the parts that `.run` names, and returns their command. Nil if they are missing.
+    mutating func takeParts(of run: [[UInt8]]) -> [[UInt8]]? {
         guard run.count == 2, run[1].count == 16, !isReading else { return nil }
+        recorder.abandon()
         let words = run[1].withUnsafeBytes { raw in
             (0..<2).map { UInt64(littleEndian: raw.loadUnaligned(fromByteOffset: $0 * 8, as: UInt64.self)) }
         }

@@ -7,7 +7,7 @@ import Primitives
 ///
 /// Bytes: kind u8, then by kind:
 ///
-///     commands      flags u8 (1: RESP3, 2: resumable), the waiter's ticket varint, then items, each with a tag u8:
+///     commands      flags u8 (1: RESP3, 2: resumable, 4: brief), the ticket varint, then items, each with a tag u8:
 ///                       command       database varint, arguments
 ///                       transaction   watches, commands
 ///     others        see `Kind`
@@ -82,6 +82,8 @@ package struct KeyBatch: Equatable, Sendable {
     /// The replies may end after any item, or be empty, if they would become too long. The items without a reply have
     /// then not been executed. Since feature level 7.
     package var isResumable = false
+    /// None of its commands `mayBeSlow`, so that no replica has to read it to find out. Since feature level 7.
+    package var isBrief = false
     /// Names the connection's wait if the last command blocks; 0: it must not block. Unique during the relay's life.
     package var ticket: UInt64 = 0
     package var items: [Item] = []
@@ -115,14 +117,22 @@ package struct KeyBatch: Equatable, Sendable {
         }
     }
 
-    /// The keys that the commands name, including duplicates.
-    package var namedKeys: [[UInt8]] {
-        let records = KeyCommands.all.records
-        return calls.map(ScriptCaller.plain).flatMap { arguments -> [[UInt8]] in
-            guard let name = arguments.first, let row = KeyCommands.all.find(name), row < records.count else {
-                return []
+    /// Visits the keys that the commands of an encoded batch name, including duplicates.
+    package static func forEachKey(in batch: UnsafeRawBufferPointer, _ visit: ([UInt8]) -> Void) {
+        let commands = KeyCommands.all
+        _ = RawCall.any(in: batch) { call in
+            var rest = call
+            guard let row = rest.next().flatMap(commands.find) else { return false }
+            if row < commands.records.count, commands.rows[row].hasOneKey {
+                if let key = rest.next() { visit(key.owned) }
+                return false
             }
-            return (records[row].keyPositions(arguments) ?? []).map { arguments[$0.index] }
+            let arguments = ScriptCaller.plain(IteratorSequence(call).map(\.owned))
+            guard let inner = arguments.first.flatMap(commands.find), inner < commands.records.count else {
+                return false
+            }
+            for key in commands.records[inner].keyPositions(arguments) ?? [] { visit(arguments[key.index]) }
+            return false
         }
     }
 
@@ -155,7 +165,7 @@ package struct KeyBatch: Equatable, Sendable {
         writer.write(kind.rawValue)
         switch kind {
         case .commands:
-            writer.write(KeyBatch.flags(isRESP3: isRESP3, isResumable: isResumable))
+            writer.write(Head(isRESP3: isRESP3, isResumable: isResumable, isBrief: isBrief).flags)
             writer.writeVarint(ticket)
             for item in items { KeyBatch.write(item, to: &writer) }
         case .versions:
@@ -211,7 +221,8 @@ package struct KeyBatch: Equatable, Sendable {
         self.kind = kind
         switch kind {
         case .commands:
-            (isRESP3, isResumable, ticket) = try KeyBatch.readHead(&reader)
+            let head = try KeyBatch.readHead(&reader)
+            (isRESP3, isResumable, isBrief, ticket) = (head.isRESP3, head.isResumable, head.isBrief, head.ticket)
             while !reader.isAtEnd { items.append(try KeyBatch.readItem(&reader)) }
         case .versions:
             for _ in 0..<(try reader.readCount(limit: KeyBatch.argumentsMax, "keys")) {
@@ -242,116 +253,69 @@ package struct KeyBatch: Equatable, Sendable {
         batch.count > 1 && batch[0] == Kind.commands.rawValue && batch[1] & 2 != 0
     }
 
-    fileprivate static func flags(isRESP3: Bool, isResumable: Bool) -> UInt8 {
-        (isRESP3 ? 1 : 0) | (isResumable ? 2 : 0)
+    @inline(__always)
+    static func isBrief(_ batch: UnsafeRawBufferPointer) -> Bool {
+        batch.count > 1 && batch[0] == Kind.commands.rawValue && batch[1] & 4 != 0
     }
 
-    /// Reads the flags and the ticket of a `.commands` batch. Its items follow.
-    static func readHead(_ reader: inout ByteReader) throws(DecodeError) -> (
-        isRESP3: Bool, isResumable: Bool, ticket: UInt64
-    ) {
+    /// What precedes the items of a `.commands` batch.
+    package struct Head {
+        package var isRESP3: Bool
+        package var isResumable: Bool
+        package var isBrief: Bool
+        package var ticket: UInt64
+
+        package init(isRESP3: Bool, isResumable: Bool = false, isBrief: Bool = false, ticket: UInt64 = 0) {
+            (self.isRESP3, self.isResumable, self.isBrief, self.ticket) = (isRESP3, isResumable, isBrief, ticket)
+        }
+
+        var flags: UInt8 { (isRESP3 ? 1 : 0) | (isResumable ? 2 : 0) | (isBrief ? 4 : 0) }
+    }
+
+    @inline(__always)
+    static func readHead(_ reader: inout ByteReader) throws(DecodeError) -> Head {
         let flags = try reader.readByte()
-        guard flags & ~3 == 0 else { throw .unknown(field: "key batch flags", value: UInt64(flags)) }
-        return (flags & 1 != 0, flags & 2 != 0, try reader.readVarint())
+        guard flags & ~7 == 0 else { throw .unknown(field: "key batch flags", value: UInt64(flags)) }
+        let ticket = try reader.readVarint()
+        return Head(isRESP3: flags & 1 != 0, isResumable: flags & 2 != 0, isBrief: flags & 4 != 0, ticket: ticket)
     }
 
     static func readItem(_ reader: inout ByteReader) throws(DecodeError) -> Item {
-        switch try readTag(&reader) {
-        case .command:
-            let database = try readDatabase(&reader)
-            var arguments: [[UInt8]] = []
-            try readArguments(&reader, into: &arguments)
-            return .command(database: database, arguments: arguments)
-        case .transaction:
-            var commands: [(database: Int, arguments: [[UInt8]])] = []
-            let watches = try readTransaction(&reader, into: &commands)
-            return .transaction(watches: watches, commands: commands)
+        guard try readTag(&reader) == .transaction else {
+            return .command(database: try readDatabase(&reader), arguments: try readArguments(&reader))
         }
+        let watches = try readWatches(&reader)
+        var commands: [(database: Int, arguments: [[UInt8]])] = []
+        for _ in 0..<(try reader.readCount(limit: itemsMax, "commands")) {
+            commands.append((try readDatabase(&reader), try readArguments(&reader)))
+        }
+        return .transaction(watches: watches, commands: commands)
     }
 
+    @inline(__always)
     static func readTag(_ reader: inout ByteReader) throws(DecodeError) -> ItemTag {
         let byte = try reader.readByte()
         guard let tag = ItemTag(rawValue: byte) else { throw .unknown(field: "key batch item", value: UInt64(byte)) }
         return tag
     }
 
-    /// Returns the watches. The memory of the former `commands` is reused.
-    static func readTransaction(
-        _ reader: inout ByteReader,
-        into commands: inout [(database: Int, arguments: [[UInt8]])]
-    ) throws(DecodeError) -> [Watch] {
+    static func readWatches(_ reader: inout ByteReader) throws(DecodeError) -> [Watch] {
         var watches: [Watch] = []
         for _ in 0..<(try reader.readCount(limit: argumentsMax, "watches")) {
             let database = try readDatabase(&reader)
             let key = try reader.readBytes(limit: Int(Int32.max), "key")
             watches.append(Watch(database: database, key: key, version: try reader.readVarint()))
         }
-        let count = try reader.readCount(limit: itemsMax, "commands")
-        commands.removeLast(max(0, commands.count - count))
-        for index in 0..<count {
-            if index == commands.count { commands.append((0, [])) }
-            commands[index].database = try readDatabase(&reader)
-            try readArguments(&reader, into: &commands[index].arguments)
-        }
         return watches
     }
 
+    @inline(__always)
     static func readDatabase(_ reader: inout ByteReader) throws(DecodeError) -> Int {
         try reader.readCount(limit: Keyspace.databaseCount - 1, "database")
     }
 
-    /// Reads arguments into an array that still contains those of another command. An argument is overwritten in place
-    /// if the length is the same, which needs no new memory unless there is another reference to it. Names, keys and
-    /// fields often have the same length from one command to the next.
-    static func readArguments(_ reader: inout ByteReader, into arguments: inout [[UInt8]]) throws(DecodeError) {
-        let count = try reader.readCount(limit: argumentsMax, "arguments")
-        guard count > 0 else { throw .unknown(field: "arguments", value: 0) }
-        if arguments.count > count { arguments.removeLast(arguments.count - count) }
-        if arguments.count < count { arguments.reserveCapacity(min(count, 64)) }
-        for index in 0..<count {
-            let raw = try reader.readRaw(count: try reader.readCount(limit: Int(Int32.max), "argument"))
-            if index == arguments.count {
-                arguments.append([UInt8](raw))
-            } else if arguments[index].count == raw.count {
-                arguments[index].withUnsafeMutableBytes { $0.copyMemory(from: raw) }
-            } else {
-                arguments[index] = [UInt8](raw)
-            }
-        }
-    }
-}
-
-/// Writes a `.commands` batch directly from the memory of the arguments, without intermediate arrays.
-package struct KeyBatchWriter {
-    package private(set) var bytes: [UInt8]
-    package private(set) var count = 0
-
-    /// `memory` is an array that is no longer needed. Its memory is reused. `capacity` is the expected size in bytes.
-    package init(isRESP3: Bool, isResumable: Bool = false, ticket: UInt64, memory: inout [UInt8], capacity: Int = 0) {
-        bytes = exchange(&memory, with: [])
-        bytes.removeAll(keepingCapacity: true)
-        bytes.reserveCapacity(max(128, min(capacity, 128 << 10)))
-        bytes.append(KeyBatch.Kind.commands.rawValue)
-        bytes.append(KeyBatch.flags(isRESP3: isRESP3, isResumable: isResumable))
-        if ticket == 0 { bytes.append(0) } else { bytes.write { $0.writeVarint(ticket) } }
-    }
-
-    package var byteCount: Int { bytes.count }
-
-    /// Adds a command whose arguments are `leading`, and then ranges of `input`.
-    package mutating func command(
-        database: Int,
-        leading: [[UInt8]] = [],
-        _ ranges: [Range<Int>],
-        of input: UnsafeRawBufferPointer
-    ) {
-        count += 1
-        bytes.write { writer in
-            writer.write(KeyBatch.ItemTag.command.rawValue)
-            writer.writeVarint(UInt64(database))
-            writer.writeVarint(UInt64(leading.count + ranges.count))
-            for argument in leading { writer.writeBytes(argument) }
-            for range in ranges { writer.writeBytes(UnsafeRawBufferPointer(rebasing: input[range])) }
-        }
+    /// Reads what `write` has written.
+    package static func readArguments(_ reader: inout ByteReader) throws(DecodeError) -> [[UInt8]] {
+        try Arguments.read(from: &reader) { $0.owned }
     }
 }

@@ -8,7 +8,7 @@ import Primitives
 /// body.
 package struct KeyEntryWriter {
     package static let version: UInt8 = 1
-    package private(set) var bytes: [UInt8] = []
+    private var buffer = OutputBuffer()
     package private(set) var count = 0
 
     enum Tag: UInt8 {
@@ -46,20 +46,28 @@ package struct KeyEntryWriter {
         case limits = 16
     }
 
-    package init(timestamp: Timestamp, randomSeed: UInt64, limits: EntryLimits = .none) {
-        bytes.reserveCapacity(512)
-        bytes.write { writer in
-            writer.write(KeyEntryWriter.version)
-            writer.writeVarint(timestamp)
-            writer.write(randomSeed)
+    /// `capacity` is the expected size of the commands in bytes.
+    package init(timestamp: Timestamp, randomSeed: UInt64, limits: EntryLimits = .none, capacity: Int = 0) {
+        buffer.append(atMost: 5 * StagedFields.fieldBytes + capacity) { fields in
+            fields.write(KeyEntryWriter.version)
+            fields.writeVarint(timestamp)
+            fields.write(randomSeed)
             guard limits != .none else { return }
-            writer.write(Tag.limits.rawValue)
-            limits.encode(into: &writer)
+            fields.write(Tag.limits.rawValue)
+            limits.encode(into: &fields)
         }
     }
 
     package var isEmpty: Bool { count == 0 }
-    package var byteCount: Int { bytes.count }
+    package var byteCount: Int { buffer.count }
+    /// A copy of the entry.
+    package var bytes: [UInt8] { buffer.array }
+
+    /// Returns the entry without a copy. The writer must not be used afterwards.
+    package mutating func take() -> [UInt8] { buffer.take() }
+
+    /// What `batch` adds at most, besides the batch itself.
+    package static var batchOverhead: Int { 4 * StagedFields.fieldBytes }
 
     /// Adds the batch with number `sequence` of the relay's stream. The relay has seen the results of all batches below
     /// `acknowledgedBelow`.
@@ -69,11 +77,15 @@ package struct KeyEntryWriter {
         acknowledgedBelow: UInt64,
         _ batch: ArraySlice<UInt8>
     ) {
-        add(.batch) { writer in
-            writer.write(relay.rawValue)
-            writer.writeVarint(sequence)
-            writer.writeVarint(acknowledgedBelow)
-            writer.writeBytes(batch)
+        count += 1
+        batch.withUnsafeBytes { batch in
+            buffer.append(atMost: KeyEntryWriter.batchOverhead + batch.count) { fields in
+                fields.write(Tag.batch.rawValue)
+                fields.write(relay.rawValue)
+                fields.writeVarint(sequence)
+                fields.writeVarint(acknowledgedBelow)
+                fields.writeBytes(batch)
+            }
         }
     }
 
@@ -167,10 +179,10 @@ package struct KeyEntryWriter {
     @inline(__always)
     private mutating func add(_ tag: Tag, _ fields: (inout ByteWriter) -> Void = { _ in }) {
         count += 1
-        bytes.write { writer in
-            writer.write(tag.rawValue)
-            fields(&writer)
-        }
+        var writer = ByteWriter()
+        writer.write(tag.rawValue)
+        fields(&writer)
+        writer.withUnsafeBytes { buffer.append($0) }
     }
 }
 
@@ -197,38 +209,42 @@ extension KeyEntryWriter {
     }
 
     /// Visits the batches of an entry, each with the position of its end.
+    @inline(__always)
     static func forEachBatch(
         in entry: UnsafeRawBufferPointer,
         _ visit: (UnsafeRawBufferPointer, _ end: Int) -> Void
     ) throws(DecodeError) {
         guard entry.first != CopyCommand.marker else { return }
         var reader = ByteReader(entry)
-        func readBytes() throws(DecodeError) -> UnsafeRawBufferPointer {
-            try reader.readRaw(count: try reader.readCount(limit: .max, "bytes"))
-        }
         _ = (try reader.readByte(), try reader.readVarint(), try reader.read(UInt64.self))
         while !reader.isAtEnd {
-            switch Tag(rawValue: try reader.readByte()) {
-            case .batch:
-                _ = try KeyPartition.readBatchHead(&reader)
-                visit(try readBytes(), reader.position)
-            case .begin: _ = try reader.read(UInt64.self)
-            case .expire, .housekeeping, .takeOver: break
-            case .forget: _ = try reader.readRaw(count: 8 * (try reader.readCount(limit: 1 << 20, "relays")))
-            case .suspension: _ = try reader.readRaw(count: 9)
-            case .uses:
-                for _ in 0..<(try reader.readCount(limit: 1 << 20, "keys")) {
-                    _ = (try reader.readVarint(), try readBytes())
-                }
-            case .limits: _ = try EntryLimits(from: &reader)
-            case .memoryLimit: _ = try MemoryLimit(from: &reader)
-            case .level, .scriptInstructions: _ = try reader.readVarint()
-            case .categories: _ = try KeyCategories(from: &reader)
-            case .invalidated: _ = (try reader.readVarint(), try reader.readVarint())
-            case .stream: _ = (try reader.read(UInt64.self), try StoredChannels(from: &reader))
-            case .forwarded: _ = try readForwarded(&reader)
-            case nil: return
-            }
+            let tag = try reader.readByte()
+            guard tag == Tag.batch.rawValue else { if try skip(tag, &reader) { continue } else { return } }
+            _ = try KeyPartition.readBatchHead(&reader)
+            visit(try reader.readBytesInPlace(), reader.position)
         }
+    }
+
+    /// Reads past a command that is not a batch. Returns false if it is unknown.
+    private static func skip(_ tag: UInt8, _ reader: inout ByteReader) throws(DecodeError) -> Bool {
+        switch Tag(rawValue: tag) {
+        case .begin: _ = try reader.read(UInt64.self)
+        case .expire, .housekeeping, .takeOver: break
+        case .forget: _ = try reader.readRaw(count: 8 * (try reader.readCount(limit: 1 << 20, "relays")))
+        case .suspension: _ = try reader.readRaw(count: 9)
+        case .uses:
+            for _ in 0..<(try reader.readCount(limit: 1 << 20, "keys")) {
+                _ = (try reader.readVarint(), try reader.readBytesInPlace())
+            }
+        case .limits: _ = try EntryLimits(from: &reader)
+        case .memoryLimit: _ = try MemoryLimit(from: &reader)
+        case .level, .scriptInstructions: _ = try reader.readVarint()
+        case .categories: _ = try KeyCategories(from: &reader)
+        case .invalidated: _ = (try reader.readVarint(), try reader.readVarint())
+        case .stream: _ = (try reader.read(UInt64.self), try StoredChannels(from: &reader))
+        case .forwarded: _ = try readForwarded(&reader)
+        case .batch, nil: return false
+        }
+        return true
     }
 }

@@ -24,14 +24,12 @@ package struct KeyPartition: Sendable {
     var served: [WaiterID: [UInt8]] = [:]
     /// The node and the shard that each relay serves.
     var homes: [Home] = []
-    /// The arguments of the last command, whose memory is reused for the next one.
-    private var arguments: [[UInt8]] = []
-    /// The same for the commands of the last small transaction.
-    private var queued: [(database: Int, arguments: [[UInt8]])] = []
     /// The memory in which replies are written.
-    private var replyMemory: [UInt8] = []
+    var replyMemory = OutputBuffer()
+    /// Lent by a follower while it applies an entry.
+    var shortcuts = ShortcutReader()
     /// What the entry that is being applied, or the current read, has left for replies.
-    private var allowance = ReplyAllowance.unlimited
+    var allowance = ReplyAllowance.unlimited
     /// True if there are more keys past their deadlines, so that the next command is due immediately.
     package internal(set) var hasMoreDue = false
     /// The memory limit of cluster.toml when an owner last put it into the log. CONFIG SET may have changed the limit
@@ -159,8 +157,8 @@ package struct KeyPartition: Sendable {
             switch KeyEntryWriter.Tag(rawValue: tag) {
             case .batch:
                 let (relay, sequence, seen) = try KeyPartition.readBatchHead(&reader)
-                let count = try reader.readCount(limit: reader.remaining, "key batch")
-                try applyBatch(relay, sequence, seen, try reader.readRaw(count: count), &effects)
+                let batch = try reader.readBytesInPlace()
+                try applyBatch(relay, sequence, seen, batch, at: BatchPlace(applied, reader.position), &effects)
             case .begin:
                 let first = try reader.read(UInt64.self)
                 if seed == 0 {
@@ -215,7 +213,9 @@ package struct KeyPartition: Sendable {
                 keyspace.invalidateDependents(upToVersion: .max)
                 keyspace.serveWaiters()
             } while keyspace.dependencies.hasChanges
-            collect(&effects)
+            if !keyspace.served.isEmpty || !keyspace.notifications.isEmpty || !keyspace.publications.isEmpty {
+                collect(&effects)
+            }
         }
     }
 
@@ -226,17 +226,18 @@ package struct KeyPartition: Sendable {
         do throws(DecodeError) {
             while !reader.isAtEnd, !probes.isFull, try reader.readByte() == KeyEntryWriter.Tag.batch.rawValue {
                 _ = try KeyPartition.readBatchHead(&reader)
-                note(try reader.readRaw(count: try reader.readCount(limit: .max, "key batch")), in: &probes)
+                note(try reader.readBytesInPlace(), in: &probes)
             }
         } catch {}
         prefetch(&probes)
         return reader.position
     }
 
+    @inline(__always)
     static func readBatchHead(
         _ reader: inout ByteReader
     ) throws(DecodeError) -> (RelayID, sequence: UInt64, seen: UInt64) {
-        (RelayID(rawValue: try reader.read(UInt64.self)), try reader.readVarint(), try reader.readVarint())
+        (RelayID(rawValue: try reader.read(UInt64.self)), try reader.readVarintInline(), try reader.readVarintInline())
     }
 
     /// Moves the side effects of commands from the keyspace to `effects`.
@@ -250,7 +251,6 @@ package struct KeyPartition: Sendable {
         keyspace.served.removeAll(keepingCapacity: true)
         for notification in keyspace.notifications { effects.append(.notified(notification)) }
         keyspace.notifications.removeAll(keepingCapacity: true)
-        if keyspace.publications.isEmpty { return }
         for publication in keyspace.publications { effects.append(.published(publication)) }
         keyspace.publications.removeAll()
     }
@@ -260,6 +260,7 @@ package struct KeyPartition: Sendable {
         _ sequence: UInt64,
         _ seen: UInt64,
         _ batch: UnsafeRawBufferPointer,
+        at place: BatchPlace,
         _ effects: inout [Effect]
     ) throws(DecodeError) {
         switch relays.verdict(relay, sequence) {
@@ -272,13 +273,25 @@ package struct KeyPartition: Sendable {
             // seen the answers, so the stream continues after them.
             guard relays.skip(relay, to: seen), sequence == seen else { return }
         }
+        if let shortcut = try shortcuts.take(at: place) {
+            try keyspace.follow(shortcut.steps, of: batch, &replyMemory)
+            // Without replies, the relay confirms the outcome before the state is next seen. See `ShortcutRecorder`.
+            let outcome = shortcut.replies.map { KeyOutcome.replied(KeyPartition.copy(ofReplies: $0)) } ?? .unknown
+            return relays.record(relay, sequence, outcome, acknowledgedBelow: seen, now: now)
+        }
         let lastInvalidation = keyspace.dependencies.pending.lastNumber
+        keyspace.beginRecording()
         let outcome = try perform(batch, relay)
-        allowance.charge(outcome.byteCount)
-        var kept = outcome
-        if case .replied(let bytes) = outcome, bytes.count > KeyOutcome.keptMax { kept = .unknown }
-        if case .waits(let bytes) = outcome, bytes.count > KeyOutcome.keptMax { kept = .unknown }
-        relays.record(relay, sequence, kept, acknowledgedBelow: seen, now: now)
+        keyspace.recorder.endBatch(at: place, relay, sequence, outcome)
+        let bytes = outcome.byteCount
+        allowance.charge(bytes)
+        relays.record(
+            relay,
+            sequence,
+            bytes > KeyOutcome.keptMax ? .unknown : outcome,
+            acknowledgedBelow: seen,
+            now: now
+        )
         effects.append(.decided(relay: relay, sequence: sequence, outcome))
         if !keyspace.scriptFlushes.isEmpty {
             effects.append(.flushed(keyspace.scriptFlushes))
@@ -293,6 +306,7 @@ package struct KeyPartition: Sendable {
         _ relay: RelayID
     ) throws(DecodeError) -> KeyOutcome {
         if bytes.first == KeyBatch.Kind.commands.rawValue { return try run(bytes, relay) }
+        keyspace.recorder.abandon()
         let batch = try KeyBatch(decoding: bytes)
         switch batch.kind {
         case .commands, .replicas, .handOver, .part, .position: return .unknown
@@ -373,124 +387,6 @@ package struct KeyPartition: Sendable {
     /// The node of a relay.
     package func node(of relay: RelayID) -> UInt64? { homes.first { $0.relay == relay }?.node }
 
-    // MARK: Commands
-
-    /// Runs the items of a `.commands` batch one by one, while it decodes them. Without a relay, no command can wait.
-    private mutating func run(
-        _ bytes: UnsafeRawBufferPointer,
-        _ relay: RelayID?
-    ) throws(DecodeError) -> KeyOutcome {
-        var reader = ByteReader(bytes)
-        _ = try reader.readByte()
-        let (isRESP3, isResumable, ticket) = try KeyBatch.readHead(&reader)
-        var reply = RESPWriter(version: isRESP3 ? 3 : 2)
-        swap(&reply.bytes, &replyMemory)
-        var call = Call([])
-        swap(&call.arguments, &arguments)
-        defer {
-            if !keyspace.notes.isEmpty { keyspace.notes = [] }
-            keyspace.engine?.channelLimits = []
-            if call.count <= 256 { swap(&call.arguments, &arguments) }
-            if reply.bytes.capacity <= KeyPartition.replyMemoryMax {
-                reply.bytes.removeAll(keepingCapacity: true)
-                swap(&reply.bytes, &replyMemory)
-            }
-        }
-        let mayEnd = isResumable || allowance.isTrial
-        var isWhole = true
-        while !reader.isAtEnd, isWhole {
-            let mark = reply.count
-            let isCommand = try KeyBatch.readTag(&reader) == .command
-            if isCommand {
-                call.database = try KeyBatch.readDatabase(&reader)
-                try KeyBatch.readArguments(&reader, into: &call.arguments)
-            }
-            reply.limit = allowance.end(ofItemAt: mark)
-            var mayUndo = allowance.isTrial
-            if allowance.isSpent(at: mark) {
-                let kind = replyKind(of: isCommand ? call : nil)
-                isWhole = !mayEnd || mark < ReplyAllowance.shortBytes && kind != .copyingWrite && kind != .dump
-                guard isWhole else { break }
-                if kind == .read || kind == .dump { (reply.limit, mayUndo) = (ReplyAllowance.shortBytes, mayEnd) }
-            }
-            keyspace.hasRefusedReply = false
-            if !isCommand {
-                try runTransaction(&reader, isSmall: bytes.count <= KeyPartition.replyMemoryMax, &reply)
-            } else if keyspace.admits(call.arguments) {
-                if ticket != 0, let relay, reader.isAtEnd {
-                    call.waiter = WaiterID(relay: relay.rawValue, session: ticket)
-                }
-                let outcome = keyspace.execute(call, &reply)
-                keyspace.serveWaiters()
-                if outcome == .blocked { return .waits(KeyPartition.kept(reply.bytes)) }
-            } else {
-                reply.error(Keyspace.outOfMemory)
-            }
-            guard keyspace.hasRefusedReply else { continue }
-            allowance.exhaust()
-            if mayUndo {
-                reply.rollBack(to: mark)
-                isWhole = false
-            }
-        }
-        if !isWhole, !isResumable || reply.count == 0 { return .replied([]) }
-        ScriptNote.append(keyspace.notes, to: &reply.bytes)
-        return .replied(KeyPartition.kept(reply.bytes))
-    }
-
-    /// - Parameter call: nil for a transaction.
-    private func replyKind(of call: Call?) -> ReplyKind {
-        guard let call else { return keyspace.isReading ? .read : .copyingWrite }
-        return keyspace.commands.find(call[0]).map { keyspace.commands.rows[$0].replyKind } ?? .write
-    }
-
-    /// - Parameter isSmall: the memory of its commands is worth keeping for the next transaction.
-    private mutating func runTransaction(
-        _ reader: inout ByteReader,
-        isSmall: Bool,
-        _ reply: inout RESPWriter
-    ) throws(DecodeError) {
-        var sent = exchange(&queued, with: [])
-        let watches = try KeyBatch.readTransaction(&reader, into: &sent)
-        defer { if isSmall { queued = sent } }
-        guard let commands = keyspace.assembled(sent) else {
-            return reply.error("EXECABORT Transaction discarded because a part of a command was lost")
-        }
-        guard commands.allSatisfy({ keyspace.admits($0.arguments) }) else {
-            return reply.error("EXECABORT Transaction discarded because of: \(Keyspace.outOfMemory)")
-        }
-        if keyspace.messages.isFull,
-            commands.contains(where: { $0.arguments[0].elementsEqual(KeyPublication.command.utf8) })
-        {
-            return reply.error("EXECABORT Transaction discarded because of: \(ForwardingQueue.refusal)")
-        }
-        guard watches.allSatisfy({ keyspace.watchVersion($0.database, $0.key) == $0.version }) else {
-            return reply.nullArray()
-        }
-        reply.array(commands.count)
-        for (database, arguments) in commands {
-            keyspace.execute(Call(arguments, database: database), &reply)
-            // Otherwise each of the remaining commands could build as long a reply in vain.
-            if keyspace.hasRefusedReply { reply.limit = 0 }
-        }
-        keyspace.serveWaiters()
-    }
-
-    private static let replyMemoryMax = 64 << 10
-    private static let (ok, zero, one) = (Array("+OK\r\n".utf8), Array(":0\r\n".utf8), Array(":1\r\n".utf8))
-
-    /// Returns a reply without unused memory. The most frequent replies share their memory, as in Redis.
-    private static func kept(_ bytes: [UInt8]) -> [UInt8] {
-        // A reply that was rolled back may have left much more memory than the others need.
-        if bytes.capacity > replyMemoryMax, bytes.count > bytes.capacity / 4 { return bytes }
-        switch bytes.count {
-        case 4 where bytes == one: return one
-        case 4 where bytes == zero: return zero
-        case 5 where bytes == ok: return ok
-        default: return bytes.withUnsafeBytes { [UInt8]($0) }
-        }
-    }
-
     private func versions(_ keys: [(database: Int, key: [UInt8])]) -> [UInt8] {
         var writer = ByteWriter(capacity: keys.count * 8)
         for (database, key) in keys { writer.write(keyspace.watchVersion(database, key)) }
@@ -507,16 +403,8 @@ package struct KeyPartition: Sendable {
         now: Timestamp,
         allowance: ReplyAllowance = .unlimited
     ) throws(DecodeError) -> KeyOutcome {
-        self.allowance = allowance
-        keyspace.limits = EntryLimits(replyBytes: allowance.limit, keyBytes: .max)
-        let logTime = keyspace.now
-        keyspace.now = max(logTime, Int64(clamping: now))
-        keyspace.isReading = true
-        defer {
-            keyspace.now = logTime
-            keyspace.isReading = false
-            (keyspace.limits, self.allowance) = (.none, .unlimited)
-        }
+        let logTime = beginReading(at: now, allowance)
+        defer { endReading(logTime) }
         if bytes.first == KeyBatch.Kind.commands.rawValue { return try run(bytes, nil) }
         let batch = try KeyBatch(decoding: bytes)
         switch batch.kind {
@@ -525,6 +413,34 @@ package struct KeyPartition: Sendable {
         case .poll: return .replied(poll(batch.tickets, relay))
         case .done, .cancel, .unblock, .hello, .replicas, .handOver, .part, .position, .subscribers: return .unknown
         }
+    }
+
+    /// The same for a batch of commands, whose replies go into an empty buffer.
+    package mutating func read(
+        commands bytes: UnsafeRawBufferPointer,
+        now: Timestamp,
+        allowance: ReplyAllowance,
+        into replies: inout OutputBuffer
+    ) throws(DecodeError) {
+        let logTime = beginReading(at: now, allowance)
+        defer { endReading(logTime) }
+        _ = try run(bytes, nil, into: &replies)
+    }
+
+    /// Returns the time of the log.
+    @inline(__always)
+    private mutating func beginReading(at time: Timestamp, _ allowance: ReplyAllowance) -> Int64 {
+        self.allowance = allowance
+        keyspace.limits = EntryLimits(replyBytes: allowance.limit, keyBytes: .max)
+        keyspace.isReading = true
+        let logTime = keyspace.now
+        keyspace.now = max(logTime, Int64(clamping: time))
+        return logTime
+    }
+
+    @inline(__always)
+    private mutating func endReading(_ logTime: Int64) {
+        (keyspace.now, keyspace.isReading, keyspace.limits, allowance) = (logTime, false, .none, .unlimited)
     }
 
     /// Returns the keys that reads have used since the last call, for the next entry of the log.

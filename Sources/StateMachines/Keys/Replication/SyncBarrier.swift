@@ -13,10 +13,12 @@ package enum SyncBarrier {
 
     package static func isIn(entry: [UInt8]) -> Bool {
         let barrier = batch
-        return entry.withUnsafeBytes { bytes in
+        return barrier.withUnsafeBytes { barrier in
             var isFound = false
-            try? KeyEntryWriter.forEachBatch(in: bytes) { batch, _ in
-                if batch.count == barrier.count, batch.elementsEqual(barrier) { isFound = true }
+            entry.withUnsafeBytes { bytes in
+                try? KeyEntryWriter.forEachBatch(in: bytes) { batch, _ in
+                    if batch.count == barrier.count, batch.elementsEqual(barrier) { isFound = true }
+                }
             }
             return isFound
         }

@@ -40,7 +40,7 @@ enum FunctionCommands {
                 summary: "Deletes a library.",
                 level: FeatureLevel.scripting
             ) { (keys, call, reply) throws(CommandError) in
-                guard keys.functions.remove(call[2]) else { throw .message("ERR Library not found") }
+                guard keys.functions.remove(call[2].owned) else { throw .message("ERR Library not found") }
                 reply.ok()
             },
             Command(
@@ -71,7 +71,7 @@ enum FunctionCommands {
                 for index in 2..<call.count - 1 where !call.isWord(index, "replace") {
                     throw .message("ERR Unknown option given: \(String(decoding: call[index], as: UTF8.self))")
                 }
-                let library = try keys.load(call[call.count - 1])
+                let library = try keys.load(call[call.count - 1].owned)
                 if call.count == 3, keys.functions.contains(library.name) {
                     let name = String(decoding: library.name, as: UTF8.self)
                     throw .message("ERR Library '\(name)' already exists")
@@ -206,7 +206,7 @@ extension Keyspace {
         isReadOnly: Bool,
         _ reply: inout RESPWriter
     ) throws(CommandError) {
-        guard let (library, function) = functions.find(call[1]) else { throw .message("ERR Function not found") }
+        guard let (library, function) = functions.find(call[1].owned) else { throw .message("ERR Function not found") }
         guard let count = Decimal.integer(call[2]) else { throw .message("ERR Bad number of keys provided") }
         guard count <= call.count - 3 else {
             throw .message("ERR Number of keys can't be greater than number of args")
@@ -215,7 +215,7 @@ extension Keyspace {
         try check(function.flags, isReadOnly: isReadOnly)
         let engine = scriptEngine()
         let code = try engine.library(library.source)
-        let seed = random.next()
+        let seed = drawScriptSeed()
         let place = ScriptResultWriter.Place(function: function.name)
         let isReadOnly = isReadOnly || function.flags.contains(.noWrites)
         let input = scriptInput(of: call)
@@ -237,7 +237,7 @@ extension Keyspace {
             } else if pattern == nil, call.isWord(index, "libraryname") {
                 index += 1
                 guard index < call.count else { throw .message("ERR library name argument was not given") }
-                pattern = Glob(call[index])
+                pattern = Glob(call[index].owned)
             } else {
                 throw .message("ERR Unknown argument \(String(decoding: call[index], as: UTF8.self))")
             }
@@ -277,11 +277,11 @@ extension Keyspace {
         guard call.count == 3 || flushes || replaces || call.isWord(3, "append") else {
             throw .message("ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.")
         }
-        guard RedisDump.isIntact(call[2], level: level) else {
+        guard RedisDump.isIntact(call[2].owned, level: level) else {
             throw .message("ERR DUMP payload version or checksum are wrong")
         }
         var restored = flushes ? FunctionLibraries() : functions
-        for source in try RedisDump.libraries(of: call[2]) {
+        for source in try RedisDump.libraries(of: call[2].owned) {
             let library = try load(source)
             if !replaces, restored.contains(library.name) {
                 throw .message("ERR Library \(String(decoding: library.name, as: UTF8.self)) already exists")

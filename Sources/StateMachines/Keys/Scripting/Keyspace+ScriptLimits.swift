@@ -12,6 +12,7 @@ extension Keyspace {
     private static let formerScriptInstructions = 100_000_000
 
     /// A script that may run for longer also has more to remember, such as the ids of all jobs that it removes.
+    @inline(__always)
     var scriptLimits: LuaLimits {
         let instructions = level >= FeatureLevel.longScripts ? scriptInstructions : Keyspace.formerScriptInstructions
         let mebibytes = max(128, instructions / (Keyspace.initialScriptInstructions / 128))

@@ -38,10 +38,12 @@ struct ScriptCache: Sendable {
 
     /// Returns the text of a script. A use outside of the log is not noted, because the other replicas do not see it.
     mutating func source(of digest: SHA1, isReading: Bool) -> [UInt8]? {
-        if isReading { return rows[digest]?.source }
-        uses += 1
-        rows[digest]?.lastUse = uses
-        return rows[digest]?.source
+        guard let place = rows.index(forKey: digest) else { return nil }
+        if !isReading {
+            uses += 1
+            rows.values[place].lastUse = uses
+        }
+        return rows.values[place].source
     }
 
     /// Adds a script. Returns false if there is no space for it.

@@ -95,9 +95,7 @@ extension Keyspace {
         let engine = scriptEngine()
         engine.reportsCalls = true
         defer { engine.reportsCalls = false }
-        var inner = call
-        inner.arguments.removeFirst()
-        execute(inner, &reply)
+        execute(call.inner(after: 1), &reply)
     }
 
     /// Runs the command that follows the rules, which apply to the calls of its script.
@@ -105,10 +103,8 @@ extension Keyspace {
         guard let count = Decimal.integer(call[1]), count > 0, count < call.count - 2 else { throw .syntax }
         let command = 2 + Int(count)
         let engine = scriptEngine()
-        engine.limit(to: call.arguments[2..<command])
+        engine.limit(to: call.arguments.part(2..<command))
         defer { engine.caller = nil }
-        var inner = call
-        inner.arguments.removeFirst(command)
-        execute(inner, &reply)
+        execute(call.inner(after: command), &reply)
     }
 }

@@ -100,7 +100,9 @@ enum ScriptCommands {
             ) { (keys, call, reply) in
                 reply.array(call.count - 2)
                 for digest in call.arguments.dropFirst(2) {
-                    reply.integer(SHA1(hexadecimal: digest).map(keys.scripts.contains) == true ? 1 : 0)
+                    reply.integer(
+                        SHA1(hexadecimal: UnsafeRawBufferPointer(digest)).map(keys.scripts.contains) == true ? 1 : 0
+                    )
                 }
             },
             Command(
@@ -145,7 +147,7 @@ enum ScriptCommands {
                 isLogged: true
             ) { (keys, call, reply) throws(CommandError) in
                 let script = try keys.scriptEngine().script(call[2])
-                guard keys.scripts.add(script.digest, call[2], isLoaded: true) else {
+                guard keys.scripts.add(script.digest, script.source, isLoaded: true) else {
                     throw .message("ERR the loaded scripts take all memory that there is for them: use SCRIPT FLUSH")
                 }
                 reply.bulk(script.digest.hexadecimal)
@@ -158,7 +160,7 @@ enum ScriptCommands {
                 summary: "Returns the source of a script that the server knows.",
                 level: FeatureLevel.redis8Commands
             ) { (keys, call, reply) throws(CommandError) in
-                guard let digest = SHA1(hexadecimal: call[2]),
+                guard let digest = SHA1(hexadecimal: UnsafeRawBufferPointer(call[2])),
                     let source = keys.scripts.source(of: digest, isReading: true)
                 else { throw .message("NOSCRIPT No matching script.") }
                 reply.bulk(source)
@@ -181,8 +183,8 @@ enum ScriptCommands {
 extension Keyspace {
     /// Creates the interpreter on first use.
     mutating func scriptEngine() -> ScriptEngine {
-        let engine = self.engine ?? ScriptEngine(level: level)
-        self.engine = engine
+        if engine == nil { engine = ScriptEngine(level: level) }
+        let engine = engine.unsafelyUnwrapped
         engine.adopt(level: level)
         return engine
     }
@@ -196,7 +198,7 @@ extension Keyspace {
         _ reply: inout RESPWriter
     ) throws(CommandError) {
         let engine = scriptEngine()
-        let digest = isByDigest ? SHA1(hexadecimal: call[1]) : nil
+        let digest = isByDigest ? SHA1(hexadecimal: UnsafeRawBufferPointer(call[1])) : nil
         if isByDigest, digest == nil { throw Keyspace.noScript }
         let count = try call.integer(2)
         guard count <= call.count - 3 else {
@@ -206,14 +208,15 @@ extension Keyspace {
         let script: CompiledScript
         if let digest {
             guard let source = scripts.source(of: digest, isReading: isReading) else { throw Keyspace.noScript }
+            if recorder.isActive { recorder.noteScript(digest) }
             script = try engine.script(source, digest)
         } else {
             script = try engine.script(call[1])
-            if !isReading, !isReadOnly { scripts.add(script.digest, call[1], isLoaded: false) }
+            if !isReading, !isReadOnly { remember(script) }
         }
         let flags = script.header.flags
         if let flags { try check(flags, isReadOnly: isReadOnly) }
-        let seed = random.next()
+        let seed = drawScriptSeed()
         let isReadOnly = isReadOnly || flags?.contains(.noWrites) == true
         let place = ScriptResultWriter.Place(digest: script.digest)
         let input = scriptInput(of: call)
@@ -223,13 +226,25 @@ extension Keyspace {
             (run) throws(LuaError) in
             try engine.interpreter.run(
                 script.code,
-                keys: call.arguments[3..<3 + Int(count)],
-                arguments: call.arguments[(3 + Int(count))...],
+                keys: call.arguments.part(3..<3 + Int(count)).all,
+                arguments: call.arguments.part((3 + Int(count))...).all,
                 limits: limits,
                 random: seed,
                 host: UnsafeMutableRawPointer(run)
             )
         }
+    }
+
+    private mutating func remember(_ script: CompiledScript) {
+        if recorder.isActive {
+            if scripts.contains(script.digest) { recorder.noteScript(script.digest) } else { recorder.abandon() }
+        }
+        scripts.add(script.digest, script.source, isLoaded: false)
+    }
+
+    mutating func drawScriptSeed() -> UInt64 {
+        if recorder.isActive { recorder.note(.draw) }
+        return random.next()
     }
 
     private static let noScript = CommandError.message("NOSCRIPT No matching script. Please use EVAL.")

@@ -28,11 +28,11 @@ final class ScriptEngine: @unchecked Sendable {
     var caller: ScriptCaller?
     /// True if scripts note what they call.
     var reportsCalls = false
-    /// Limits what scripts may publish: encoded `ChannelLimits`.
-    var channelLimits: [UInt8] = []
-    private(set) var history = ScriptHistory()
+    /// Limits what scripts may publish: encoded `ChannelLimits`, borrowed from the batch that is running.
+    var channelLimits = BorrowedBytes.nothing
+    private var history = ScriptHistory()
     /// The last rules, which most scripts share.
-    private var lastCaller: (rules: ArraySlice<[UInt8]>, caller: ScriptCaller)?
+    private var lastCaller: (rules: [[UInt8]], caller: ScriptCaller)?
     /// The last library that was used.
     private var lastLibrary: (source: [UInt8], code: LuaScript)?
 
@@ -58,21 +58,23 @@ final class ScriptEngine: @unchecked Sendable {
     }
 
     /// Limits what scripts may call from here on.
-    func limit(to rules: ArraySlice<[UInt8]>) {
-        if lastCaller?.rules != rules { lastCaller = (rules, ScriptCaller(rules)) }
+    func limit(to rules: Arguments) {
+        if lastCaller?.rules.elementsEqual(rules, by: { $0.equals($1) }) != true {
+            lastCaller = (rules.owned, ScriptCaller(rules.owned))
+        }
         caller = lastCaller?.caller
     }
 
-    func script(_ source: [UInt8]) throws(CommandError) -> CompiledScript {
-        if let last, last.source == source { return last }
-        let script = try script(source, SHA1(source))
+    func script(_ source: BorrowedBytes) throws(CommandError) -> CompiledScript {
+        if let last, last.source.equals(source) { return last }
+        let script = try script(source, SHA1(UnsafeRawBufferPointer(source)))
         last = script
         return script
     }
 
-    func script(_ source: [UInt8], _ digest: SHA1) throws(CommandError) -> CompiledScript {
+    func script(_ source: some ByteString, _ digest: SHA1) throws(CommandError) -> CompiledScript {
         if let known = compiled[digest] { return known }
-        let script = try CompiledScript(source, digest, level: level)
+        let script = try CompiledScript(source.owned, digest, level: level)
         if compiledBytes > ScriptEngine.compiledBytesMax {
             compiled = [:]
             compiledBytes = 0
@@ -81,6 +83,10 @@ final class ScriptEngine: @unchecked Sendable {
         compiledBytes += script.code.byteEstimate
         return script
     }
+
+    /// See `ScriptHistory`.
+    var totalEffort: Int { history.totalEffort }
+    func isSlow(_ script: BorrowedBytes, _ input: ScriptHistory.Input) -> Bool { history.isSlow(script, input) }
 
     /// Notes how long the script or function of this call has just taken.
     func noteRun(_ call: Call, _ input: ScriptHistory.Input, isFunction: Bool) {
@@ -133,8 +139,8 @@ final class ScriptEngine: @unchecked Sendable {
         let function = run.pointee.registered.first { $0.function.name == name }
         return try functionInterpreter.call(
             function?.callback ?? .nil,
-            keys: call.arguments[3..<3 + count],
-            arguments: call.arguments[(3 + count)...]
+            keys: call.arguments.part(3..<3 + count).all,
+            arguments: call.arguments.part((3 + count)...).all
         )
     }
 }

@@ -39,7 +39,7 @@ struct ScriptHistory {
     private static let bulkWords = words("members getall hkeys hvals union inter diff sort -1")
 
     /// By the checksum of the script.
-    private var records: [UInt32: Record] = [:]
+    private var records: [QuickKey: Record] = [:]
     /// The work of all runs, in visits of elements.
     private(set) var totalEffort = 0
 
@@ -51,32 +51,36 @@ struct ScriptHistory {
 
     /// A script that has not run yet counts as slow, unless its text shows nothing that could be. Some clients send a
     /// different script with each call.
-    func isSlow(_ script: [UInt8], _ input: Input) -> Bool {
-        if let record = records[CRC32C.checksum(script)] {
+    func isSlow(_ script: BorrowedBytes, _ input: Input) -> Bool {
+        if let record = records[ScriptHistory.name(of: script)] {
             return record.owed > 0 || input.isMuchLarger(than: record.quick)
         }
         let isText = script.contains(UInt8(ascii: " ")) || script.contains(UInt8(ascii: "("))
-        if !isText || ScriptHistory.text(script, hasAnyOf: ScriptHistory.loopWords) { return true }
+        if !isText || ScriptHistory.text(script.owned, hasAnyOf: ScriptHistory.loopWords) { return true }
         return input.elements >= ScriptHistory.slowEffort
             && ScriptHistory.text(script.map(KeyCommands.lower), hasAnyOf: ScriptHistory.bulkWords)
     }
 
     /// - Parameter visits: the elements that its commands have visited, each of which takes as long as 25 instructions.
-    mutating func note(_ script: [UInt8], _ input: Input, instructions: Int, visits: Int) {
+    mutating func note(_ script: BorrowedBytes, _ input: Input, instructions: Int, visits: Int) {
         if records.count >= ScriptHistory.scriptsMax { records = [:] }
         let effort = instructions / 25 + visits
         totalEffort &+= effort
-        let name = CRC32C.checksum(script)
-        var record = records[name] ?? Record()
-        if effort < ScriptHistory.slowEffort {
+        ScriptHistory.note(effort, input, in: &records[ScriptHistory.name(of: script), default: Record()])
+    }
+
+    private static func name(of script: BorrowedBytes) -> QuickKey {
+        QuickKey(UInt64(CRC32C.checksum(UnsafeRawBufferPointer(script))))
+    }
+
+    private static func note(_ effort: Int, _ input: Input, in record: inout Record) {
+        if effort < slowEffort {
             record.owed = max(0, record.owed - 1)
             record.quick.elements = max(record.quick.elements, input.elements)
             record.quick.number = max(record.quick.number, input.number)
         } else if !input.isMuchLarger(than: record.quick) {
-            if record.owed == 0 { record.probation = min(2 * record.probation, ScriptHistory.probationMax) }
-            let forStall = effort >= ScriptHistory.stallEffort ? effort / ScriptHistory.handOverEffort : 0
-            record.owed = max(record.owed, record.probation, forStall)
+            if record.owed == 0 { record.probation = min(2 * record.probation, probationMax) }
+            record.owed = max(record.owed, record.probation, effort >= stallEffort ? effort / handOverEffort : 0)
         }
-        records[name] = record
     }
 }

@@ -55,14 +55,14 @@ package enum ScriptNote: Equatable, Sendable {
                 case .decided(let relay, let sequence, .replied(var replies)) = effects[row - 1]
             else { continue }
             let earlier = take(from: &replies)
-            append(earlier + flushes.map(ScriptNote.flush), to: &replies)
+            replies += encode(earlier + flushes.map(ScriptNote.flush))
             noted[row - 1] = .decided(relay: relay, sequence: sequence, .replied(replies))
         }
         return noted
     }
 
-    static func append(_ notes: [ScriptNote], to replies: inout [UInt8]) {
-        guard !notes.isEmpty else { return }
+    /// Returns what follows the replies, for at least one note.
+    static func encode(_ notes: [ScriptNote]) -> [UInt8] {
         var writer = ByteWriter()
         for note in notes {
             switch note {
@@ -82,7 +82,7 @@ package enum ScriptNote: Equatable, Sendable {
         }
         writer.write(UInt32(writer.count))
         writer.write(mark)
-        replies += writer.bytes
+        return writer.take()
     }
 
     /// Removes the notes from the end of a batch's replies.

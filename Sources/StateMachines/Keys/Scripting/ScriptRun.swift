@@ -7,8 +7,8 @@ import RESP
 /// As in Redis, the writes of a failed script are not rolled back.
 struct ScriptRun {
     private var keys: UnsafeMutablePointer<Keyspace>?
-    /// The command that the script calls. Its memory is used again for the next one.
-    private var command = Call([])
+    /// The command that the script calls. Between calls, it has no arguments.
+    private var command = Call(.none)
     private var reply = RESPWriter()
     private var isReadOnly = false
     /// True if writes are refused because the script came to a node that acts as a read-only replica.
@@ -16,7 +16,7 @@ struct ScriptRun {
     private var mayExceedMemory = false
     private var caller: ScriptCaller?
     private var reportsCalls = false
-    private var channelLimits: [UInt8] = []
+    private var channelLimits = BorrowedBytes.nothing
     /// True if memory was full when the script started.
     private var isOutOfMemory = false
     /// After its first write, a script is no longer refused for lack of memory, which would leave its work half done.
@@ -36,7 +36,7 @@ struct ScriptRun {
         mayExceedMemory: Bool,
         caller: ScriptCaller?,
         reportsCalls: Bool,
-        channelLimits: [UInt8]
+        channelLimits: BorrowedBytes
     ) {
         self.keys = keys
         self.caller = caller
@@ -67,8 +67,7 @@ struct ScriptRun {
         caller = nil
         isLoading = false
         if !registered.isEmpty { registered = [] }
-        if reply.bytes.capacity > 1 << 16 { reply.bytes = [] }
-        if command.count > 64 || command.arguments.contains(where: { $0.count > 4096 }) { command.arguments = [] }
+        reply.buffer.removeAll(keepingUpTo: 1 << 16)
     }
 
     /// 2 or 3: how the replies of commands reach the script (`redis.setresp`).
@@ -101,9 +100,9 @@ struct ScriptRun {
             result = try ScriptReplyReader.error(Array(text.utf8), call, isCounted: true)
             isFailed = true
         } else {
-            isFailed = reply.bytes.first == UInt8(ascii: "-")
-            result = try reply.bytes.withUnsafeBufferPointer { (bytes) throws(LuaError) in
-                var reader = ScriptReplyReader(bytes, call)
+            isFailed = reply.buffer.first == UInt8(ascii: "-")
+            result = try reply.buffer.withUnsafeBytes { (bytes) throws(LuaError) in
+                var reader = ScriptReplyReader(bytes.assumingMemoryBound(to: UInt8.self), call)
                 return try reader.next()
             }
         }
@@ -114,8 +113,35 @@ struct ScriptRun {
     /// Runs the command, whose reply is then in `reply`. Returns why Redis would not run it, without the error's code.
     private mutating func refusal(_ call: LuaCall) throws(LuaError) -> String? {
         guard call.count > 0 else { return "Please specify at least one argument for this redis lib call" }
+        var (size, textBytes) = (0, 0)
+        for index in 0..<call.count {
+            if let string = call[index].string {
+                size += string.count
+            } else {
+                guard call[index].isNumber else { return "Lua redis lib command arguments must be strings or integers" }
+                textBytes = (index + 1) * ScriptRun.numberMax
+            }
+        }
+        let spellsOut = reply.spellsOutWholeDoubles
+        let outcome = withUnsafeTemporaryAllocation(of: UInt8.self, capacity: textBytes) { texts in
+            let argument = { (index: Int) -> BorrowedBytes in
+                if let string = call[index].string { return string.buffer }
+                let end = (index + 1) * ScriptRun.numberMax
+                let start = ScriptRun.write(call[index].number ?? 0, spellingOut: spellsOut, before: end, in: texts)
+                return BorrowedBytes(rebasing: texts[start..<end])
+            }
+            return Arguments.lend(count: call.count, argument) { arguments in
+                command.arguments = arguments
+                defer { command.arguments = .none }
+                return Result { () throws(LuaError) in try runCommand(call, size: size) }
+            }
+        }
+        return try outcome.get()
+    }
+
+    /// The same once `command` has its arguments, whose strings have `size` bytes.
+    private mutating func runCommand(_ call: LuaCall, size: Int) throws(LuaError) -> String? {
         guard let keys else { preconditionFailure("no script runs") }
-        guard let size = take(call) else { return "Lua redis lib command arguments must be strings or integers" }
         reply.rollBack(to: 0)
         let commands = keys.pointee.commands
         guard let row = commands.find(command.arguments[0]), row < commands.records.count,
@@ -131,12 +157,12 @@ struct ScriptRun {
             return nil
         }
         if reportsCalls { reportCall() }
-        visits += min(keys.pointee.visits(of: command), 1 << 32)
+        if let effort = commands.rows[row].effort { visits += min(keys.pointee.visits(of: command, effort), 1 << 32) }
         let bytesBefore = keys.pointee.keyBytes
         let hadRefusedReply = exchange(&keys.pointee.hasRefusedReply, with: false)
         keys.pointee.run(row, command, &reply)
         let built = exchange(&keys.pointee.hasRefusedReply, with: hadRefusedReply) ? reply.limit : reply.count
-        if command.count <= 2, reply.bytes.first == UInt8(ascii: "+") { noteIfFlush() }
+        if command.count <= 2, reply.buffer.first == UInt8(ascii: "+") { noteIfFlush() }
         let growth = abs(keys.pointee.keyBytes - bytesBefore)
         try call.charge(ScriptRun.callCost + (size + built) / 16 + growth / 64)
         return nil
@@ -145,39 +171,25 @@ struct ScriptRun {
     /// The instructions that a call counts as, besides those for the bytes that it moves.
     private static let callCost = 300
 
-    /// Reads the arguments into the memory of the last ones. Returns the number of their bytes, or nil if one is
-    /// neither a string nor a number.
-    private mutating func take(_ call: LuaCall) -> Int? {
-        let count = call.count
-        if command.arguments.count > count { command.arguments.removeLast(command.arguments.count - count) }
-        var size = 0
-        for index in 0..<count {
-            let value = call[index]
-            if let string = value.string {
-                size += string.count
-                set(index, string.buffer)
-            } else if let number = value.number {
-                text(of: number).withUnsafeBufferPointer { set(index, $0) }
-            } else {
-                return nil
-            }
-        }
-        return size
-    }
+    /// The longest text of a number.
+    private static var numberMax: Int { 32 }
 
-    private mutating func set(_ index: Int, _ bytes: UnsafeBufferPointer<UInt8>) {
-        if index == command.arguments.count {
-            command.arguments.append([UInt8](bytes))
-        } else if command.arguments[index].count == bytes.count {
-            command.arguments[index].withUnsafeMutableBytes { $0.copyMemory(from: UnsafeRawBufferPointer(bytes)) }
-        } else {
-            command.arguments[index] = [UInt8](bytes)
+    /// Returns where the text begins.
+    private static func write(
+        _ number: Double,
+        spellingOut: Bool,
+        before end: Int,
+        in texts: UnsafeMutableBufferPointer<UInt8>
+    ) -> Int {
+        if abs(number) <= 0x1p52, number.rounded(.towardZero) == number {
+            return Decimal.write(Int64(number), before: end, in: texts)
         }
-    }
-
-    private func text(of number: Double) -> [UInt8] {
-        if abs(number) <= 0x1p52, number.rounded(.towardZero) == number { return Decimal.bytes(of: Int64(number)) }
-        return Array(reply.text(of: number).utf8)
+        var writer = RESPWriter()
+        writer.spellsOutWholeDoubles = spellingOut
+        let text = writer.text(of: number).utf8
+        precondition(text.count <= ScriptRun.numberMax, "the text of a number is short")
+        _ = UnsafeMutableBufferPointer(rebasing: texts[end - text.count..<end]).initialize(from: text)
+        return end - text.count
     }
 
     // MARK: Rules for commands
@@ -210,7 +222,7 @@ struct ScriptRun {
         {
             return ScriptRun.forbidden
         }
-        if let refusal = callerRefusal(commands.records[row]) { return refusal }
+        if caller != nil, let refusal = callerRefusal(commands.records[row]) { return refusal }
         if flags.contains(.write) {
             if isReadOnly { return isAtReplica ? ScriptRun.atReplica : ScriptRun.noWrites }
             if isOutOfMemory, !mayExceedMemory, !hasWritten, flags.contains(.denyoom) { return Keyspace.outOfMemory }
@@ -221,13 +233,12 @@ struct ScriptRun {
 
     /// Returns why the user of the script may not call the command, or nil.
     private func callerRefusal(_ command: Command) -> String? {
-        guard caller != nil else { return nil }
         let called = self.command.count > 1 ? command.subcommand(self.command[1]) ?? command : command
         return callerRefusal(called.name, called)
     }
 
     private func callerRefusal(_ name: String, _ command: Command?) -> String? {
-        guard let refusal = caller?.refusal(name, command, self.command.arguments) else { return nil }
+        guard let refusal = caller?.refusal(name, command, self.command.arguments.owned) else { return nil }
         if let entry = refusal.entry, let keys,
             keys.pointee.notes.count < (reportsCalls ? ScriptNote.callsMax : ScriptNote.refusalsMax)
         {
@@ -277,7 +288,7 @@ struct ScriptRun {
 
     /// With several key partitions, a script only reaches the keys of the one that runs it.
     private func foreignKey(_ command: Command, _ share: KeyShare) -> String? {
-        let keys = command.keyPositions(self.command.arguments) ?? []
+        let keys = command.keyPositions(self.command.arguments.owned) ?? []
         if keys.isEmpty, command.keys.isEmpty, command.subcommands.isEmpty {
             return "\(command.name) in a script needs a single key partition"
         }
@@ -367,6 +378,7 @@ struct ScriptRun {
 
     private mutating func writeTime() {
         if time == 0, let keys {
+            if keys.pointee.recorder.isActive { keys.pointee.recorder.note(.time) }
             time = keys.pointee.scripts.time(keys.pointee.now, isReading: keys.pointee.isReading)
         }
         reply.array(2)

@@ -4,6 +4,9 @@
 /// An interpreter keeps its memory from run to run, so a thread has one and uses it for all scripts. It must not be
 /// used by two threads at a time, nor by a host function while it runs a script.
 package final class LuaInterpreter {
+    /// Borrowed until the call that gets them returns.
+    package typealias Strings = UnsafeBufferPointer<UnsafeBufferPointer<UInt8>>
+
     private let environment: LuaEnvironment
     private let machine: Machine
     /// The script of the run, to which its values may refer.
@@ -63,8 +66,8 @@ package final class LuaInterpreter {
     /// `LuaCall.host`. `math.random` depends on `random`, which is that of a new redis-server if it is not given.
     package func run(
         _ script: LuaScript,
-        keys: ArraySlice<[UInt8]> = [],
-        arguments: ArraySlice<[UInt8]> = [],
+        keys: Strings = Strings(start: nil, count: 0),
+        arguments: Strings = Strings(start: nil, count: 0),
         limits: LuaLimits = LuaLimits(),
         random: UInt64 = 0x1234_abcd_330e,
         host: UnsafeMutableRawPointer? = nil
@@ -93,8 +96,8 @@ package final class LuaInterpreter {
     /// same run and with what its limits have left. Its arguments are two tables, as for functions in Redis.
     package func call(
         _ function: LuaValue,
-        keys: ArraySlice<[UInt8]>,
-        arguments: ArraySlice<[UInt8]>
+        keys: Strings,
+        arguments: Strings
     ) throws(LuaError) -> LuaValue {
         machine.push(function)
         machine.push(try list(keys))
@@ -120,7 +123,7 @@ package final class LuaInterpreter {
         return machine.stack[0]
     }
 
-    private func list(_ strings: ArraySlice<[UInt8]>) throws(LuaError) -> LuaValue {
+    private func list(_ strings: Strings) throws(LuaError) -> LuaValue {
         let heap = machine.heap
         let table = heap.table(array: strings.count)
         for string in strings {

@@ -57,6 +57,10 @@ enum NumberText {
             }
             if position == text.count { return Double(value) }
         }
+        // So are times with fractions, which need none of the checks below.
+        if text.allSatisfy({ $0 &- 48 <= 9 || $0 == UInt8(ascii: ".") }) {
+            return Double(String(decoding: text, as: UTF8.self))
+        }
         // C strings end at a NUL byte.
         var rest = text[...].prefix { $0 != 0 }.drop(while: isBlank)
         while let last = rest.last, isBlank(last) { rest.removeLast() }

@@ -50,6 +50,7 @@ struct Heap {
         var names: Int
         /// Objects whose references are still to be followed.
         var pending: [UnsafeMutablePointer<ObjectHeader>] = []
+        var blocks = BlockPool()
     }
 
     static let firstThreshold = 1 << 20
@@ -64,6 +65,7 @@ struct Heap {
     /// The heap must not be used any more.
     func destroy() {
         reset(limit: 0)
+        body.pointee.blocks.freeAll()
         body.deinitialize(count: 1)
         body.deallocate()
     }
@@ -73,7 +75,7 @@ struct Heap {
     /// Returns space for an object of `size` bytes, which the caller initializes with the header it gets.
     @inline(__always)
     func allocate(_ size: Int, _ kind: ObjectHeader.Kind) -> (UnsafeMutableRawPointer, ObjectHeader) {
-        let raw = UnsafeMutableRawPointer.allocate(byteCount: size, alignment: 8)
+        let raw = body.pointee.blocks.take(size)
         let header = ObjectHeader(next: body.pointee.newest, kind: kind)
         body.pointee.newest = raw.assumingMemoryBound(to: ObjectHeader.self)
         body.pointee.bytes &+= size
@@ -121,7 +123,7 @@ struct Heap {
         var object = body.pointee.newest
         while let current = object {
             object = current.pointee.next
-            free(current)
+            free(current) { body.pointee.blocks.keep($0, size: $1) }
         }
         body.pointee.newest = nil
         assert(body.pointee.bytes == 0, "\(body.pointee.bytes) bytes are counted, but there is no object")
@@ -147,7 +149,8 @@ struct Heap {
         }
     }
 
-    private func free(_ object: UnsafeMutablePointer<ObjectHeader>) {
+    @inline(__always)
+    private func free(_ object: UnsafeMutablePointer<ObjectHeader>, _ release: (UnsafeMutableRawPointer, Int) -> Void) {
         let raw = UnsafeMutableRawPointer(object)
         var size: Int
         switch object.pointee.kind {
@@ -155,7 +158,7 @@ struct Heap {
             size = MemoryLayout<LuaString.Body>.size + raw.assumingMemoryBound(to: LuaString.Body.self).pointee.count
         case .table:
             size = MemoryLayout<LuaTable.Body>.size
-            LuaTable(body: raw.assumingMemoryBound(to: LuaTable.Body.self)).freeStorage()
+            LuaTable(body: raw.assumingMemoryBound(to: LuaTable.Body.self)).freeStorage(release)
         case .closure: size = Function.closureSize(raw)
         case .native: size = Function.freeNative(raw)
         case .upvalue: size = Upvalue.size
@@ -164,7 +167,7 @@ struct Heap {
             Coroutine(body: raw.assumingMemoryBound(to: Coroutine.Body.self)).freeStorage()
         }
         body.pointee.bytes &-= size
-        raw.deallocate()
+        release(raw, size)
     }
 
     // MARK: Collecting
@@ -202,7 +205,8 @@ struct Heap {
         while let current = object {
             object = current.pointee.next
             guard current.pointee.mark == .reached else {
-                free(current)
+                // Not pooled, so that the address sanitizer notices an object that was collected too early.
+                free(current) { block, _ in block.deallocate() }
                 continue
             }
             current.pointee.mark = .unreached

@@ -320,7 +320,7 @@ package struct LuaTable {
     private func rebuild(capacity: Int) {
         let (old, oldCount, oldCapacity) = (body.pointee.entries, body.pointee.entryCount, body.pointee.entryCapacity)
         body.pointee.buckets?.deallocate()
-        let entries = UnsafeMutablePointer<Entry>.allocate(capacity: capacity)
+        let entries = body.pointee.heap.body.pointee.blocks.take(Entry.self, count: capacity)
         body.pointee.entries = entries
         body.pointee.entryCapacity = capacity
         body.pointee.buckets = nil
@@ -348,7 +348,7 @@ package struct LuaTable {
     }
 
     private func growArray(to capacity: Int) {
-        let array = UnsafeMutablePointer<LuaValue>.allocate(capacity: capacity)
+        let array = body.pointee.heap.body.pointee.blocks.take(LuaValue.self, count: capacity)
         if let old = body.pointee.array {
             array.update(from: old, count: body.pointee.arrayCount)
             old.deallocate()
@@ -359,9 +359,11 @@ package struct LuaTable {
         body.pointee.heap.body.pointee.bytes += growth * MemoryLayout<LuaValue>.stride
     }
 
-    func freeStorage() {
-        body.pointee.array?.deallocate()
-        body.pointee.entries?.deallocate()
+    /// `release` gets the blocks of the heap's pool, with their sizes.
+    @inline(__always)
+    func freeStorage(_ release: (UnsafeMutableRawPointer, Int) -> Void) {
+        if let array = body.pointee.array { release(array, body.pointee.arrayCapacity * MemoryLayout<LuaValue>.stride) }
+        if let rows = body.pointee.entries { release(rows, body.pointee.entryCapacity * MemoryLayout<Entry>.stride) }
         body.pointee.buckets?.deallocate()
         body.pointee.heap.body.pointee.bytes -=
             body.pointee.arrayCapacity * MemoryLayout<LuaValue>.stride + LuaTable.entryBytes(body.pointee.entryCapacity)

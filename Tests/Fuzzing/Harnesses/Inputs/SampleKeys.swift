@@ -47,7 +47,7 @@ extension Keyspace {
     @discardableResult
     mutating func reply(to line: String, _ last: [UInt8]...) -> RESPValue? {
         var (writer, parser, position) = (RESPWriter(), RESPReplyParser(), 0)
-        execute(Call(SampleKeys.words(line) + last), &writer)
+        execute(StoredCall(SampleKeys.words(line) + last), &writer)
         return writer.bytes.withUnsafeBytes { try? parser.next($0, from: &position) }
     }
 }

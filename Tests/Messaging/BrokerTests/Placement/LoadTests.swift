@@ -75,7 +75,7 @@ import Testing
             .transaction(watches: [], commands: [(0, command("INCR busy")), (0, command("GET other"))]),
         ]
         var names = BusyNames(seed: 3)
-        for _ in 0..<6400 { names.sample(batch: batch.encoded()[...], PartitionID(64)) }
+        for _ in 0..<6400 { batch.encoded().withUnsafeBytes { names.sample(batch: $0, PartitionID(64)) } }
         names.turn(after: .seconds(1))
         #expect(names.busiest.map { String(decoding: $0.name, as: UTF8.self) } == ["busy", "other"])
         let rates = names.busiest.map { Double($0.rate) * 4 / 6400 }

@@ -57,6 +57,7 @@ package enum Sometimes: String, CaseIterable, Sendable {
     case pipelineAnswered = "pipeline answered in order"
     case slowCommand = "command ran off the event loop"
     case scriptRun = "script run"
+    case shortcutTaken = "a follower skipped the reads or scripts of a batch"
     case messageForwarded = "message of a script or transaction stored"
     case transactionDone = "transaction done"
     case transactionRefused = "transaction refused because a watched key had changed"

@@ -60,6 +60,7 @@ enum Workload {
                 + roles.flatMap { role in times(2) { RedisClient(simulation, role) } }
         case .scripts:
             return [.pipeline, .pipeline, .transaction].map { RedisClient(simulation, $0, usesScripts: true) }
+                + times(3) { MixingClient(simulation) }
         case .mirrors: return times(2) { KeyClient(simulation) } + [MirrorCheck(simulation)]
         case .locks:
             return [.slow, .holder, .holder, .watcher].map { LockClient(simulation, $0) } + [ReadinessProbe(simulation)]

@@ -242,6 +242,7 @@ extension SimulatedCluster {
         }
         for broker in node.brokers {
             let counters = broker.counters
+            sometimes.note(.shortcutTaken, Int(counters.keyShortcuts))
             // A stream begins once with each partition's first owner.
             let first = UInt64(swarm.allPartitions)
             if counters.streamsRestarted > first {

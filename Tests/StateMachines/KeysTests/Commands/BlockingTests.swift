@@ -97,7 +97,7 @@ import Testing
         wait(1, "BLPOP l 0")
         var reply = RESPWriter()
         func run(_ line: String) {
-            redis.keys.execute(Call(KeyspaceSession.split(line)), &reply)
+            redis.keys.execute(StoredCall(KeyspaceSession.split(line)), &reply)
         }
         run("RPUSH l x")
         run("LPOP l")
@@ -137,7 +137,7 @@ import Testing
         wait(1, "BLPOP l 1")
         wait(2, "BLPOP l 1")
         redis.keys.now += 900
-        let again = Call(KeyspaceSession.split("BLPOP l 1"), waiter: WaiterID(relay: 1, session: 1))
+        let again = StoredCall(KeyspaceSession.split("BLPOP l 1"), waiter: WaiterID(relay: 1, session: 1))
         var reply = RESPWriter()
         #expect(redis.keys.execute(again, &reply) == .blocked)
         #expect(redis.keys.nextTimeout == redis.keys.now + 100)

@@ -166,6 +166,8 @@ import Testing
                 latitude: center.latitude + number(-0.02...0.02)
             )
             let score = GeoCell(near, step: GeoCell.smallest).score
+            let exact = GeoArea.distance(center, near)
+            #expect(area.distance(to: near) == (exact <= radius ? exact : nil))
             if area.distance(to: near) != nil { #expect(cells.contains { $0.scores.contains(score) }) }
         }
     }

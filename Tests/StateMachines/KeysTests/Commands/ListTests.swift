@@ -149,9 +149,10 @@ import Testing
             case 0...3: list.push(element, end)
             case 4: _ = list.pop(end)
             case 5: _ = list.removeAll(element, limit: Int(random.below(4)) + 1, from: end)
-            case 6 where !list.isEmpty: list.replace(at: Int(random.below(UInt64(list.count))), with: element)
+            case 6 where !list.isEmpty:
+                element.borrow { list.replace(at: Int(random.below(UInt64(list.count))), with: $0) }
             case 7: list.drop(Int(random.below(UInt64(min(3, list.count) + 1))), end)
-            default: list.insert(element, at: Int(random.below(UInt64(list.count + 1))))
+            default: element.borrow { list.insert($0, at: Int(random.below(UInt64(list.count + 1)))) }
             }
             #expect(list.payload == list.elements.reduce(0) { $0 + $1.count })
             longest = max(longest, list.count)

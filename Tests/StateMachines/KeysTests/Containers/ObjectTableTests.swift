@@ -41,7 +41,7 @@ import Testing
             let value = table.value(at: slot)
             #expect(Model(value: text(value), version: table[slot].version, expiresAt: table[slot].expiresAt) == row)
             #expect(table.read(slot) { $0.valueBytes(at: $1, .current) } == MemoryCosts.current.value(value))
-            let short = table.read(slot) { $0.shortString(at: $1).map { Array($0) } }
+            let short = table.read(slot) { $0.string(at: $1).map { Array($0) } }
             #expect(short ?? value.stringBytes == value.stringBytes)
         }
     }

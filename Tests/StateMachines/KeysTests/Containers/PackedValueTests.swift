@@ -171,11 +171,11 @@ import Testing
                 list.push(element, end)
                 model.insert(element, at: end == .head ? 0 : model.count)
             case 5..<8:
-                list.insert(element, at: place)
+                element.borrow { list.insert($0, at: place) }
                 model.insert(element, at: place)
             case 8 where place < model.count:
                 try #require(list[place] == model[place])
-                list.replace(at: place, with: element)
+                element.borrow { list.replace(at: place, with: $0) }
                 model[place] = element
             case 10, 11:
                 let limit = below(20) == 0 ? Int.max : 1 + below(4)

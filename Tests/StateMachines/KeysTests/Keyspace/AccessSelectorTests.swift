@@ -168,7 +168,7 @@ struct AccessSelectorTests {
         let limited = ScriptCaller.limiting([], to: [Array("+@all -incr ~a*".utf8)])
         func run(_ script: String, limits: [[UInt8]] = limited) -> String {
             var reply = RESPWriter()
-            redis.keys.execute(Call(limits + ["eval", script, "0"].map { Array($0.utf8) }), &reply)
+            redis.keys.execute(StoredCall(limits + ["eval", script, "0"].map { Array($0.utf8) }), &reply)
             return KeyspaceSession.show(reply.bytes)
         }
         #expect(run("return redis.call('set', 'a', 1)") == "OK")

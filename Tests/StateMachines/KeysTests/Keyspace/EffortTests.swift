@@ -3,7 +3,10 @@ import Primitives
 import Testing
 
 extension KeyPartition {
-    fileprivate func isSlow(entry: [UInt8], limit: Int) -> Bool { effort(ofEntry: entry, limit: limit) == limit }
+    fileprivate func isSlow(entry: [UInt8], limit: Int) -> Bool {
+        var keys = self
+        return keys.effort(ofEntry: entry, limit: limit) == limit
+    }
 }
 
 struct EffortTests {
@@ -160,6 +163,7 @@ struct EffortTests {
 
     @Test("an entry is cut before a slow batch, and after the batches that reach the limit together")
     func firstPart() {
+        var keys = keys
         let cases: [([Int], Int, Int)] = [([25, 25, 1], 2, 50), ([1, 50], 1, 1), ([50, 1], 1, 50), ([9, 9], 2, 18)]
         for (sizes, taken, effort) in cases {
             var writer = KeyEntryWriter(timestamp: 1, randomSeed: 1)

@@ -8,14 +8,14 @@ import Testing
     func writesBatches() {
         for length in 0...140 {
             let arguments = [Array("set".utf8), [], [UInt8](repeating: 7, count: length)]
-            var memory: [UInt8] = []
-            var writer = KeyBatchWriter(isRESP3: false, ticket: 0, memory: &memory)
-            Array(arguments.joined()).withUnsafeBytes {
-                writer.command(database: 9, [0..<3, 3..<3, 3..<$0.count], of: $0)
+            var writer = KeyBatchWriter()
+            writer.begin(KeyBatch.Head(isRESP3: false))
+            Array(arguments.joined()).withUnsafeBytes { input in
+                [0..<3, 3..<3, 3..<input.count].withUnsafeBufferPointer { writer.command(database: 9, $0, of: input) }
             }
             var batch = KeyBatch(kind: .commands)
             batch.items = [.command(database: 9, arguments: arguments)]
-            #expect(writer.bytes == batch.encoded())
+            #expect(writer.buffer.array == batch.encoded())
         }
     }
 

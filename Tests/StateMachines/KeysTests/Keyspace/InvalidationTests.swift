@@ -103,7 +103,7 @@ import Testing
 
     @Test("only the scan for a category without an index counts as slow")
     func effort() {
-        let pair = makePair(["a", "b", "c"])
+        var pair = makePair(["a", "b", "c"])
         let efforts = ["profile:", "profile:vip"].map { prefix in
             InvalidationStep.batch([CategoryInvalidation(category: Array(prefix.utf8), database: nil)])
                 .withUnsafeBytes { pair.owner.effort(ofBatch: $0, limit: 100) }

@@ -83,7 +83,9 @@ import Testing
             let limited = ScriptCaller.limiting(KeyspaceSession.split(line), to: [bytes("+@all")])
             return batch(ChannelLimits([]).arguments + ScriptCaller.telling(limited))
         }
-        #expect(wrapped("EVAL x 2 a b c").namedKeys == [bytes("a"), bytes("b")])
+        var named: [[UInt8]] = []
+        wrapped("EVAL x 2 a b c").encoded().withUnsafeBytes { KeyBatch.forEachKey(in: $0) { named.append($0) } }
+        #expect(named == [bytes("a"), bytes("b")])
         #expect(["SET a 1", "DEL a"].map { KeyBatch.takesMemory(wrapped($0).encoded()[...]) } == [true, false])
         #expect(batch([bytes("DBSIZE")], KeyspaceSession.split("DELEX a")).level == FeatureLevel.redis8Commands)
     }
@@ -214,7 +216,9 @@ import Testing
         redis.keys.now += 100
         var reply = RESPWriter()
         var row = ByteWriter([0xfc])
-        try redis.keys.exportRows(Call(KeyspaceSession.split(".export 0")), &reply)
+        try StoredCall(KeyspaceSession.split(".export 0")).lend { call in
+            Result { try redis.keys.exportRows(call, &reply) }
+        }.get()
         row.write(redis.keys.now + 100)
         #expect(reply.bytes == bytes("*2\r\n$1\r\n0\r\n$14\r\n") + row.bytes + bytes("\0\u{1}k\u{1}v\r\n"))
         var listings: Set<Set<[UInt8]>> = []

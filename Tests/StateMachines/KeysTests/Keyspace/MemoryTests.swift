@@ -300,6 +300,19 @@ import Testing
         }
     }
 
+    @Test("a long time to live that is renewed all the time takes bounded memory")
+    func renewedDeadlines() {
+        var pair = PartitionPair(level: 7)
+        _ = pair("SET session v")
+        for round in 0..<70 {
+            let lines = (0..<1000).map { KeyspaceSession.split("EXPIRE session \(90_000 + round * 1000 + $0)") }
+            _ = pair.write(.transaction(watches: [], commands: lines.map { (0, $0) }))
+        }
+        #expect(pair.owner.keyspace.hasDue(Int64(pair.time)))
+        pair.log { $0.expire() }
+        #expect(pair.other.keyspace.databases[0].expires.rowCount == 1)
+    }
+
     @Test("the deadlines of deleted keys are dropped, and the other keys still expire", arguments: [1, 5] as [UInt16])
     func staleDeadlines(level: UInt16) throws {
         var pair = PartitionPair(level: level)

@@ -174,7 +174,7 @@ private struct Limited {
         limited.limits = .none
         _ = try limited.write(["SETRANGE t 1999999 x"])
         let restored = try KeyPartition(partition: PartitionID(0), snapshot: limited.keys.encodeSnapshot())
-        for keys in [limited.keys, restored] {
+        for var keys in [limited.keys, restored] {
             let lines = ["GET t", "MGET t t t", "SRANDMEMBER set 30000", "SRANDMEMBER set -30000"]
             let efforts = lines.map { Limited.batch([$0]).withUnsafeBytes { keys.effort(ofBatch: $0, limit: 20_000) } }
             #expect(efforts.map { $0 == 20_000 } == [false, true, false, true])

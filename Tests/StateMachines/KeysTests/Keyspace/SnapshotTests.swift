@@ -13,7 +13,9 @@ import Testing
     }
 
     /// What a replica does with one entry of its log, and everything that can be seen of it.
-    private func apply(_ keys: inout Keyspace, _ call: Call, now: Int64, seed: UInt64, version: UInt8) -> [[UInt8]] {
+    private func apply(_ keys: inout Keyspace, _ call: StoredCall, now: Int64, seed: UInt64, version: UInt8)
+        -> [[UInt8]]
+    {
         keys.now = now
         keys.random = Xoshiro256(seed: seed)
         var seen: [[UInt8]] = []
@@ -62,7 +64,7 @@ import Testing
             }
             // A client that waits sends nothing.
             let isWaiting = old.waiters.waiters[client] != nil
-            let call = Call(words, database: Int(random.below(2)), waiter: isWaiting ? nil : client)
+            let call = StoredCall(words, database: Int(random.below(2)), waiter: isWaiting ? nil : client)
             let version: UInt8 = random.chance(1, in: 2) ? 2 : 3
             let chance = random.next()
             let seen = apply(&old, call, now: now, seed: chance, version: version)
@@ -166,7 +168,7 @@ import Testing
             for _ in 0..<20 {
                 var writer = RESPWriter()
                 let words = commands.next()
-                keys.execute(Call(words), &writer)
+                keys.execute(StoredCall(words), &writer)
             }
             keys.serveWaiters()
             _ = keys.expireDue(limit: 100)

@@ -19,7 +19,9 @@ import Testing
             }
             guard case .command(let database, let arguments)? = batch.items.first else { break }
             var reply = RESPWriter()
-            try redis.keys.exportRows(Call(arguments, database: database, waiter: nil), &reply)
+            try StoredCall(arguments, database: database).lend { call in
+                Result { try redis.keys.exportRows(call, &reply) }
+            }.get()
             // *2, the position, and the rows, which are the last bulk string.
             let lines = reply.bytes.split(separator: 10, maxSplits: 4, omittingEmptySubsequences: false)
             let next = try #require(Decimal.unsigned(lines[2].dropLast()))

@@ -73,29 +73,30 @@ import Testing
     func notes() {
         #expect(ScriptNote.refused(.key, zeros(1025)) == ScriptNote.refusal(.key, zeros(1024)))
         let shown = ScriptNote.call(database: 0, [zeros(4000), zeros(95)])
-        #expect(ScriptNote.made(Call([zeros(4000), zeros(96), zeros(1)])) == shown)
+        #expect(StoredCall([zeros(4000), zeros(96), zeros(1)]).lend(ScriptNote.made) == shown)
     }
 
     @Test("a script is slow from an effort of 20,000, and owes up to 32 quick runs unless it has stalled")
     func probation() {
         var history = ScriptHistory()
+        let script = BorrowedBytes(start: ("script" as StaticString).utf8Start, count: 6)
         let efforts: [Int] = [19_999, 20_000, 20_000, 20_000, 20_000, 20_000, 199_999, 200_000]
         var owed: [Int] = []
         for effort in efforts {
-            for _ in 0..<2 { history.note([1], .init(), instructions: 2500, visits: effort - 100) }
+            for _ in 0..<2 { history.note(script, .init(), instructions: 2500, visits: effort - 100) }
             var runs = 0
-            while runs < 1000, history.isSlow([1], .init()) {
-                history.note([1], .init(), instructions: 0, visits: 0)
+            while runs < 1000, history.isSlow(script, .init()) {
+                history.note(script, .init(), instructions: 0, visits: 0)
                 runs += 1
             }
             owed.append(runs)
         }
         #expect(owed == [0, 2, 4, 8, 16, 32, 32, 500])
         #expect(history.totalEffort == 1_039_996)
-        for size in [10, 0] { history.note([1], .init(elements: size, number: size), instructions: 0, visits: 0) }
+        for size in [10, 0] { history.note(script, .init(elements: size, number: size), instructions: 0, visits: 0) }
         for (size, isSlow) in [(1020, false), (1021, true)] {
-            #expect(history.isSlow([1], ScriptHistory.Input(elements: size)) == isSlow)
-            #expect(history.isSlow([1], ScriptHistory.Input(number: size)) == isSlow)
+            #expect(history.isSlow(script, ScriptHistory.Input(elements: size)) == isSlow)
+            #expect(history.isSlow(script, ScriptHistory.Input(number: size)) == isSlow)
         }
     }
 }

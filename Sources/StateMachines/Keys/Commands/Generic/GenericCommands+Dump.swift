@@ -41,10 +41,10 @@ extension Keyspace {
         if !replaces, exists(database, key) { throw .message("BUSYKEY Target key name already exists.") }
         let time = try call.integer(2)
         guard time >= 0 else { throw .message("ERR Invalid TTL value, must be >= 0") }
-        guard RedisDump.isIntact(call[3], level: level) else {
+        guard RedisDump.isIntact(call[3].owned, level: level) else {
             throw .message("ERR DUMP payload version or checksum are wrong")
         }
-        let value = try RedisDump.decode(call[3], streamConfiguration, seed: containerSeed, level: level)
+        let value = try RedisDump.decode(call[3].owned, streamConfiguration, seed: containerSeed, level: level)
         let isRemoved = remove(database, key)
         let (deadline, overflow) = time.addingReportingOverflow(isAbsolute || time == 0 ? 0 : now)
         if deadline != 0, overflow || deadline <= now {

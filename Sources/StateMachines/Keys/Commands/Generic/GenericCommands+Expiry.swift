@@ -10,7 +10,7 @@ extension Keyspace {
         _ name: String,
         _ reply: inout RESPWriter
     ) throws(CommandError) {
-        let conditions = try ExpiryConditions(call.arguments[3...])
+        let conditions = try ExpiryConditions(call.arguments.part(3...))
         let value = try call.integer(2)
         let (time, overflow) = value.multipliedReportingOverflow(by: unit == .seconds ? 1000 : 1)
         let (deadline, carry) = time.addingReportingOverflow(isAbsolute ? 0 : now)
@@ -18,24 +18,22 @@ extension Keyspace {
 
         let database = call.database
         let key = call[1]
-        expireIfDue(database, key)
-        guard let slot = slot(database, key),
-            conditions.allow(deadline, instead: databases[database].objects[slot].expiresAt)
+        guard let slot = expireIfDue(database, key),
+            call.count == 3 || conditions.allow(deadline, instead: databases[database].object(at: slot).expiresAt)
         else { return reply.integer(0) }
         if deadline <= now {
             deleteIfLive(database, key)
         } else {
             setDeadline(database, key, slot, deadline)
-            touch(database, key)
+            touch(database, key, at: slot)
             notify(.generic, "expire", database, key)
         }
         reply.integer(1)
     }
 
     mutating func timeToLive(_ call: Call, _ unit: TimeUnit, isAbsolute: Bool, _ reply: inout RESPWriter) {
-        guard lookUp(call.database, call[1], touches: false) != nil,
-            let deadline = deadline(call.database, call[1])
-        else { return reply.integer(-2) }
+        guard let slot = lookUpSlot(call.database, call[1], touches: false) else { return reply.integer(-2) }
+        let deadline = databases[call.database].object(at: slot).expiresAt
         if deadline == 0 { return reply.integer(-1) }
         let time = isAbsolute ? deadline : max(0, deadline - now)
         reply.integer(unit == .milliseconds ? time : time / 1000 + (time % 1000 >= 500 ? 1 : 0))
@@ -60,7 +58,7 @@ struct ExpiryConditions {
     private var ifGreater = false
     private var ifLess = false
 
-    init(_ words: ArraySlice<[UInt8]>) throws(CommandError) {
+    init(_ words: some Sequence<BorrowedBytes>) throws(CommandError) {
         for word in words where !add(word) { throw ExpiryConditions.unsupported(word) }
         if ifNone, ifSome || ifGreater || ifLess {
             throw .message("ERR NX and XX, GT or LT options at the same time are not compatible")
@@ -68,22 +66,22 @@ struct ExpiryConditions {
         if ifGreater, ifLess { throw .message("ERR GT and LT options at the same time are not compatible") }
     }
 
-    static func unsupported(_ word: [UInt8]) -> CommandError {
+    static func unsupported(_ word: BorrowedBytes) -> CommandError {
         .message("ERR Unsupported option \(String(decoding: word, as: UTF8.self))")
     }
 
     /// Returns nil if the word is not a condition.
-    init?(word: [UInt8]) {
+    init?(word: BorrowedBytes) {
         guard add(word) else { return nil }
     }
 
     /// Returns false if the word is not a condition.
-    private mutating func add(_ word: [UInt8]) -> Bool {
-        switch String(decoding: word, as: UTF8.self).lowercased() {
-        case "nx": ifNone = true
-        case "xx": ifSome = true
-        case "gt": ifGreater = true
-        case "lt": ifLess = true
+    private mutating func add(_ word: BorrowedBytes) -> Bool {
+        switch word {
+        case _ where Call.equals(word, "nx"): ifNone = true
+        case _ where Call.equals(word, "xx"): ifSome = true
+        case _ where Call.equals(word, "gt"): ifGreater = true
+        case _ where Call.equals(word, "lt"): ifLess = true
         default: return false
         }
         return true

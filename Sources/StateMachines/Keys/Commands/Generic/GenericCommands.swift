@@ -390,7 +390,7 @@ enum GenericCommands {
 extension Keyspace {
     /// Removes a live key and notifies `del`. Returns false if there was none.
     @discardableResult
-    mutating func deleteIfLive(_ database: Int, _ key: [UInt8]) -> Bool {
+    mutating func deleteIfLive(_ database: Int, _ key: some ByteString) -> Bool {
         expireIfDue(database, key)
         guard remove(database, key) else { return false }
         notify(.generic, "del", database, key)
@@ -417,7 +417,7 @@ extension Keyspace {
         guard let slot = expireIfDue(database, source) else { throw .noSuchKey }
         let object = databases[database].objects[slot]
         let value = databases[database].objects.value(at: slot)
-        if source != target {
+        if !source.equals(target) {
             expireIfDue(database, target)
             if ifFree, exists(database, target) { return reply.integer(0) }
             // The target is removed first, as in Redis, so that the renamed key counts as new.
@@ -435,7 +435,7 @@ extension Keyspace {
         }
     }
 
-    fileprivate func databaseNumber(_ text: [UInt8]) throws(CommandError) -> Int {
+    fileprivate func databaseNumber(_ text: BorrowedBytes) throws(CommandError) -> Int {
         guard let number = Decimal.integer(text), Int32(exactly: number) != nil else { throw .notAnInteger }
         guard databases.indices.contains(Int(number)) else { throw .message("ERR DB index is out of range") }
         return Int(number)
@@ -476,7 +476,7 @@ extension Keyspace {
             index += 1
         }
         let (source, target) = (call[1], call[2])
-        if database == call.database, source == target { throw Keyspace.sameObject }
+        if database == call.database, source.equals(target) { throw Keyspace.sameObject }
         guard let value = lookUp(call.database, source), let deadline = deadline(call.database, source) else {
             return reply.integer(0)
         }
@@ -493,7 +493,7 @@ extension Keyspace {
     // MARK: Scanning
 
     fileprivate func matching(_ call: Call, _ reply: inout RESPWriter) {
-        let glob = Glob(call[1])
+        let glob = Glob(call[1].owned)
         let all = glob.matchesAll
         let mark = reply.count
         var count = 0
@@ -519,7 +519,7 @@ extension Keyspace {
                 wanted = try call.integer(index + 1)
                 if wanted < 1 { throw .syntax }
             } else if call.isWord(index, "match") {
-                glob = Glob(call[index + 1])
+                glob = Glob(call[index + 1].owned)
             } else if call.isWord(index, "type") {
                 type = call[index + 1].map { $0 >= 65 && $0 <= 90 ? $0 | 32 : $0 }
             } else {
@@ -533,8 +533,9 @@ extension Keyspace {
         let next = objects.scan(cursor, Int(min(wanted, 1 << 40))) { slot in
             guard isLive(call.database, slot) else { return }
             if let type, !type.elementsEqual(objects.value(at: slot).typeName.utf8) { return }
-            let key = objects.key(at: slot)
-            if all || glob.matches(key) { found.append(key) }
+            objects.read(slot) { chunk, index in
+                chunk.withKey(at: index) { if all || glob.matches($0) { found.append([UInt8]($0)) } }
+            }
         }
         reply.array(2)
         reply.bulk(self.cursor(at: next))

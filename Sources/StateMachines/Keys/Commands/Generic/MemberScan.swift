@@ -29,7 +29,7 @@ struct MemberScan {
                 if count < 1 { throw .syntax }
                 wanted = Int(clamping: min(count, 1 << 32))
             } else if call.isWord(index, "match") {
-                let pattern = Glob(call[index + 1])
+                let pattern = Glob(call[index + 1].owned)
                 glob = pattern.matchesAll ? nil : pattern
             } else {
                 throw .syntax
@@ -39,7 +39,7 @@ struct MemberScan {
     }
 
     /// Returns the position that a cursor means. Every 64-bit number is valid, as with strtoul.
-    static func cursor(of text: [UInt8]) throws(CommandError) -> UInt64 {
+    static func cursor(of text: BorrowedBytes) throws(CommandError) -> UInt64 {
         guard let value = Decimal.unsigned(text) else { throw .message("ERR invalid cursor") }
         return ScanCursor.place(of: value)
     }
@@ -73,7 +73,7 @@ extension Keyspace {
     var containerSeed: UInt64 { SplitMix64.mix(seed ^ version &+ 1) }
 
     /// Returns the container of type `V` at a live key, for commands that write. Does not count a hit or a miss.
-    func peek<V: ContainerValue>(_: V.Type, _ database: Int, _ key: [UInt8]) throws(CommandError) -> V? {
+    func peek<V: ContainerValue>(_: V.Type, _ database: Int, _ key: some ByteString) throws(CommandError) -> V? {
         guard let value = peek(database, key) else { return nil }
         guard let container = V.unwrap(value) else { throw .wrongType }
         return container
@@ -82,7 +82,7 @@ extension Keyspace {
     /// Stores the result of a command that ends in STORE. An empty result removes the key.
     mutating func storeResult(
         _ call: Call,
-        _ key: [UInt8],
+        _ key: some ByteString,
         _ result: some ContainerValue,
         _ kind: KeyNotification.Kind,
         _ event: String

@@ -207,14 +207,14 @@ package struct SortOptions {
                 count = try call.integer(index + 2)
                 index += 2
             } else if !isReadOnly, call.isWord(index, "store"), left >= 1 {
-                target = call[index + 1]
+                target = call[index + 1].owned
                 index += 1
             } else if call.isWord(index, "by"), left >= 1 {
-                by = call[index + 1]
+                by = call[index + 1].owned
                 if !call[index + 1].contains(UInt8(ascii: "*")) { isSorting = false }
                 index += 1
             } else if call.isWord(index, "get"), left >= 1 {
-                get.append(call[index + 1])
+                get.append(call[index + 1].owned)
                 index += 1
             } else {
                 throw .syntax

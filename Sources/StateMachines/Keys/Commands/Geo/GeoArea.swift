@@ -13,21 +13,32 @@ struct GeoArea {
     let shape: Shape
     /// The length of the client's unit in metres.
     let unit: Double
+    /// The cosine of the center's latitude.
+    private let cosine: Double
 
     private static let earthRadius = 6_372_797.560856
     private static let radiansPerDegree = Double.pi / 180
 
     private static func radians(_ degrees: Double) -> Double { degrees * radiansPerDegree }
 
+    init(center: GeoPosition, shape: Shape, unit: Double) {
+        (self.center, self.shape, self.unit) = (center, shape, unit)
+        cosine = Trigonometry.cos(GeoArea.radians(center.latitude))
+    }
+
     // MARK: Distance
 
     /// The distance in metres (haversine formula).
     static func distance(_ a: GeoPosition, _ b: GeoPosition) -> Double {
+        distance(a, cosine: Trigonometry.cos(radians(a.latitude)), b)
+    }
+
+    private static func distance(_ a: GeoPosition, cosine: Double, _ b: GeoPosition) -> Double {
         let byLongitude = Trigonometry.sin((radians(b.longitude) - radians(a.longitude)) / 2)
         if byLongitude == 0 { return distance(latitudes: a.latitude, b.latitude) }
         let (first, second) = (radians(a.latitude), radians(b.latitude))
         let byLatitude = Trigonometry.sin((second - first) / 2)
-        let cosines = Trigonometry.cos(first) * Trigonometry.cos(second)
+        let cosines = cosine * Trigonometry.cos(second)
         let square = byLatitude * byLatitude + cosines * byLongitude * byLongitude
         return 2 * earthRadius * Trigonometry.asin(square.squareRoot())
     }
@@ -40,15 +51,28 @@ struct GeoArea {
     func distance(to position: GeoPosition) -> Double? {
         switch shape {
         case .circle(let radius):
-            let distance = GeoArea.distance(center, position)
+            if isSurelyFarther(position, than: radius * unit) { return nil }
+            let distance = GeoArea.distance(center, cosine: cosine, position)
             return distance > radius * unit ? nil : distance
         case .box(let width, let height):
             let sameLatitude = GeoPosition(longitude: center.longitude, latitude: position.latitude)
             guard GeoArea.distance(latitudes: position.latitude, center.latitude) <= height * unit / 2,
                 GeoArea.distance(position, sameLatitude) <= width * unit / 2
             else { return nil }
-            return GeoArea.distance(center, position)
+            return GeoArea.distance(center, cosine: cosine, position)
         }
+    }
+
+    /// A cheap lower bound of the haversine formula, which rules out most of the positions around a small circle. It
+    /// uses sin x ≥ x - x³/6 and asin x ≥ x, and that a cosine changes by no more than its angle.
+    private func isSurelyFarther(_ position: GeoPosition, than metres: Double) -> Bool {
+        func sine(ofHalf angle: Double) -> Double { max(0, angle / 2 - angle * angle * angle / 48) }
+        let north: Double = GeoArea.radians(position.latitude - center.latitude).magnitude
+        let east: Double = GeoArea.radians(position.longitude - center.longitude).magnitude
+        let (byLatitude, byLongitude): (Double, Double) = (sine(ofHalf: north), sine(ofHalf: east))
+        let square: Double = byLatitude * byLatitude + cosine * max(0, cosine - north) * byLongitude * byLongitude
+        // The margin is far above all rounding errors.
+        return 2 * GeoArea.earthRadius * square.squareRoot() > metres * 1.000_001 + 0.001
     }
 
     // MARK: Cells

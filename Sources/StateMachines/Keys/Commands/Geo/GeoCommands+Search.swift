@@ -66,7 +66,7 @@ private struct GeoSearch {
             center = try GeoSearch.position(call, 2, set)
             extent = try GeoSearch.circle(call, 3)
         case .search: break
-        case .searchStore: target = call[1]
+        case .searchStore: target = call[1].owned
         }
         var place = AreaOptions()
         var index = form.firstOption
@@ -127,7 +127,7 @@ private struct GeoSearch {
         }
         let isDistance = call.isWord(index, "storedist")
         guard isDistance || call.isWord(index, "store"), index + 1 < call.count else { return nil }
-        target = call[index + 1]
+        target = call[index + 1].owned
         storesDistances = isDistance
         return 2
     }
@@ -204,7 +204,9 @@ private struct GeoSearch {
 
 /// A member within the area of a search.
 private struct GeoMatch {
-    var row: SortedRows.Row
+    var score: Double
+    /// Its name, among the names of all matches.
+    var member: Range<Int>
     var position: GeoPosition
     /// In metres.
     var distance: Double
@@ -213,7 +215,7 @@ private struct GeoMatch {
 extension GeoArea {
     /// Returns the members within the area, in the order in which Redis finds them. Only looks at those whose scores
     /// are in the area's cells. Stops at `limit` matches.
-    fileprivate func matches(in rows: SortedSetValue, limit: Int) -> [GeoMatch] {
+    fileprivate func matches(in rows: SortedSetValue, limit: Int, names: inout [UInt8]) -> [GeoMatch] {
         struct Enough: Error {}
         var matches: [GeoMatch] = []
         for cell in cells {
@@ -224,8 +226,9 @@ extension GeoArea {
                 try rows.forEach(first..<end) { (score, member) throws(Enough) in
                     let position = GeoCell(score: score).center
                     guard let distance = distance(to: position) else { return }
-                    let row = SortedRows.Row(score: score, member: [UInt8](member))
-                    matches.append(GeoMatch(row: row, position: position, distance: distance))
+                    names.append(contentsOf: member)
+                    let name = names.count - member.count..<names.count
+                    matches.append(GeoMatch(score: score, member: name, position: position, distance: distance))
                     if matches.count >= limit { throw Enough() }
                 }
             } catch {
@@ -247,9 +250,9 @@ extension Keyspace {
         let set = try lookUp(SortedSetValue.self, call.database, call[source])
         let search = try GeoSearch(call, form, set)
         let limit = Int(search.count ?? .max)
-        var matches: [GeoMatch] = []
+        var (matches, names): ([GeoMatch], [UInt8]) = ([], [])
         if let set, let area = search.area {
-            matches = area.matches(in: set, limit: search.acceptsAny ? limit : .max)
+            matches = area.matches(in: set, limit: search.acceptsAny ? limit : .max, names: &names)
         }
         let order =
             search.order.map {
@@ -258,25 +261,31 @@ extension Keyspace {
         let unit = search.area?.unit ?? 1
         guard let target = search.target else {
             reply.array(order.count)
-            for index in order { write(matches[index], search, unit, &reply) }
+            for index in order { write(matches[index], names, search, unit, &reply) }
             return
         }
         var scores = KeyTable<Double>(seed: containerSeed)
         for index in order {
             let match = matches[index]
-            scores.insert(match.row.member, search.storesDistances ? match.distance / unit : match.row.score)
+            scores.insert(Array(names[match.member]), search.storesDistances ? match.distance / unit : match.score)
         }
         let event = form.isSearch ? "geosearchstore" : "georadiusstore"
         storeResult(call, target, SortedSetValue(scores), .sortedSet, event)
         reply.integer(order.count)
     }
 
-    private func write(_ match: GeoMatch, _ search: GeoSearch, _ unit: Double, _ reply: inout RESPWriter) {
+    private func write(
+        _ match: GeoMatch,
+        _ names: [UInt8],
+        _ search: GeoSearch,
+        _ unit: Double,
+        _ reply: inout RESPWriter
+    ) {
         let more = [search.withDistance, search.withHash, search.withPosition].count(where: { $0 })
         if more > 0 { reply.array(more + 1) }
-        reply.bulk(match.row.member)
+        reply.bulk(names[match.member])
         if search.withDistance { reply.distance(match.distance / unit) }
-        if search.withHash { reply.integer(Int64(match.row.score)) }
+        if search.withHash { reply.integer(Int64(match.score)) }
         if search.withPosition { reply.position(match.position) }
     }
 }

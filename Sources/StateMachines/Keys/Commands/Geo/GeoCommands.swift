@@ -179,14 +179,14 @@ extension Keyspace {
             first += 1
         }
         guard (call.count - first) % 3 == 0, !(onlyNew && onlyOld) else { throw .syntax }
-        var adding = call
-        adding.arguments = Array(call.arguments[..<first])
+        var adding = call.arguments.part(..<first).owned
         for index in stride(from: first, to: call.count, by: 3) {
             let cell = GeoCell(try call.position(index), step: GeoCell.smallest)
-            adding.arguments.append(Array(String(cell.bits).utf8))
-            adding.arguments.append(call[index + 2])
+            adding += [Array(String(cell.bits).utf8), call[index + 2].owned]
         }
-        try zadd(adding, isIncrement: false, &reply)
+        try StoredCall(adding, database: call.database).lend { adding in
+            Result { () throws(CommandError) in try zadd(adding, isIncrement: false, &reply) }
+        }.get()
     }
 
     /// GEODIST key member member [unit]
@@ -218,7 +218,7 @@ extension Keyspace {
 
 extension SortedSetValue {
     /// The location that the member's score encodes.
-    func position(of member: [UInt8]) -> GeoPosition? { score(of: member).map { GeoCell(score: $0).center } }
+    func position(of member: some ByteString) -> GeoPosition? { score(of: member).map { GeoCell(score: $0).center } }
 }
 
 extension GeoCommands {

@@ -36,6 +36,7 @@ enum Trigonometry {
     /// Returns the nearest multiple of a right angle, modulo 4, and what is left, at most an eighth of a circle.
     private static func reduced(_ angle: Double) -> (quadrant: Int, rest: WideDouble) {
         assert(angle.magnitude <= 4, "products with the multiple are exact")
+        if angle.magnitude < 0.75 { return (0, WideDouble(angle + 0, 0)) }
         let multiple = (angle / halfPi.0).rounded()
         let first = WideDouble.sum(angle, -multiple * halfPi.0)
         let second = WideDouble.sum(first.high, -multiple * halfPi.1)

@@ -28,7 +28,7 @@ struct Deadlines: Sendable {
     func dueCount(_ now: Int64) -> Int { rows.rows.rank { $0.score <= Double(now) } }
 
     /// The deadline of a name. 0 means that it has none.
-    subscript(_ name: [UInt8]) -> Int64 {
+    subscript(_ name: some ByteString) -> Int64 {
         get { rows.score(of: name).map { Int64($0) } ?? 0 }
         set {
             assert((0...Deadlines.latest).contains(newValue))

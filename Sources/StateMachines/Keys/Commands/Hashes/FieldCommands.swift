@@ -96,11 +96,11 @@ extension Keyspace {
     /// returned true.
     @discardableResult
     private mutating func readFields(
-        _ fields: ArraySlice<[UInt8]>,
+        _ fields: Arguments,
         _ call: Call,
         event: String,
         _ reply: inout RESPWriter,
-        change: (inout HashValue, [UInt8]) -> Bool
+        change: (inout HashValue, BorrowedBytes) -> Bool
     ) throws(CommandError) -> Int {
         reply.array(fields.count)
         let changes = try modify(HashValue.self, call, call[1], creating: false) { hash, keys in
@@ -173,7 +173,7 @@ extension Call {
         from first: Int,
         width: Int = 1,
         readOption: (inout Int) throws(CommandError) -> Void = { (_) throws(CommandError) in throw .syntax }
-    ) throws(CommandError) -> ArraySlice<[UInt8]> {
+    ) throws(CommandError) -> Arguments {
         let mismatch = CommandError.message(
             "ERR numfields should be greater than 0 and match the provided number of fields"
         )
@@ -185,8 +185,8 @@ extension Call {
         guard index + 1 < count else { throw mismatch }
         let (number, start) = (Int(try integer(index + 1)), index + 2)
         guard number > 0, number <= (count - start) / width else { throw mismatch }
-        let fields = arguments[start..<start + number * width]
-        index = fields.endIndex
+        let fields = arguments.part(start..<start + number * width)
+        index = start + fields.count
         while index < count {
             do { try readOption(&index) } catch { throw mismatch }
             index += 1

@@ -88,13 +88,13 @@ extension Keyspace {
         reply.outcomes(outcomes, fields.count)
     }
 
-    private func conditionsAndFields(_ call: Call) throws(CommandError) -> (ExpiryConditions?, ArraySlice<[UInt8]>) {
+    private func conditionsAndFields(_ call: Call) throws(CommandError) -> (ExpiryConditions?, Arguments) {
         guard hasRedis8Commands else {
             let conditions = ExpiryConditions(word: call[3])
             let countError = "ERR Parameter `numFields` should be greater than 0"
             return (conditions, try call.trailingFields(from: conditions == nil ? 3 : 4, countError: countError))
         }
-        var words: ArraySlice<[UInt8]> = []
+        var words: [BorrowedBytes] = []
         let fields = try call.fields(from: 3) { (index) throws(CommandError) in
             guard ExpiryConditions(word: call[index]) != nil else { throw ExpiryConditions.unsupported(call[index]) }
             words.append(call[index])
@@ -102,7 +102,7 @@ extension Keyspace {
         return (try ExpiryConditions(words), fields)
     }
 
-    private func fieldsAfterKey(_ call: Call) throws(CommandError) -> ArraySlice<[UInt8]> {
+    private func fieldsAfterKey(_ call: Call) throws(CommandError) -> Arguments {
         if hasRedis8Commands { try call.fields(from: 2) } else { try call.trailingFields(from: 2) }
     }
 
@@ -177,7 +177,7 @@ extension Call {
     fileprivate func trailingFields(
         from index: Int,
         countError: String = "ERR Number of fields must be a positive integer"
-    ) throws(CommandError) -> ArraySlice<[UInt8]> {
+    ) throws(CommandError) -> Arguments {
         guard isWord(index, "fields") else {
             throw .message("ERR Mandatory argument FIELDS is missing or not at the right position")
         }
@@ -187,6 +187,6 @@ extension Call {
         guard number == count - index - 2 else {
             throw .message("ERR The `numfields` parameter must match the number of arguments")
         }
-        return arguments[(index + 2)...]
+        return arguments.part((index + 2)...)
     }
 }

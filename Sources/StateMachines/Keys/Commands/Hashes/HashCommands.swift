@@ -257,13 +257,13 @@ extension Keyspace {
         let increment = try call.integer(3)
         let sum = try modify(HashValue.self, call, call[1], creating: true) { (hash, keys) throws(CommandError) in
             var value: Int64 = 0
-            if let text = hash[call[2]] {
-                guard let integer = Decimal.integer(text) else { throw .message("ERR hash value is not an integer") }
+            if let found = hash.withValue(of: call[2], { Decimal.integer($0) }) {
+                guard let integer = found else { throw .message("ERR hash value is not an integer") }
                 value = integer
             }
             let (sum, overflow) = value.addingReportingOverflow(increment)
             if overflow { throw .message("ERR increment or decrement would overflow") }
-            hash.set(call[2], Decimal.bytes(of: sum), keys.configuration, keepsDeadline: true)
+            BorrowedBytes.digits(of: sum) { hash.set(call[2], $0, keys.configuration, keepsDeadline: true) }
             return sum
         }
         touch(call.database, call[1])

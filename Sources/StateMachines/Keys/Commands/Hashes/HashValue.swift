@@ -51,7 +51,7 @@ package struct HashValue: ContainerValue {
     // MARK: Fields
 
     /// Calls `body` with the value of a field. Returns nil if there is no such field.
-    func withValue<R>(of field: [UInt8], _ body: (BorrowedBytes) -> R) -> R? {
+    func withValue<R>(of field: some ByteString, _ body: (BorrowedBytes) -> R) -> R? {
         guard isCompact else {
             return table.withUnsafeBufferPointer { MemberTable.withValue(of: field, in: $0[0], body) }
         }
@@ -59,13 +59,13 @@ package struct HashValue: ContainerValue {
         return pairs.read { body($0[index + 1]) }
     }
 
-    subscript(_ field: [UInt8]) -> [UInt8]? { withValue(of: field) { [UInt8]($0) } }
+    subscript(_ field: some ByteString) -> [UInt8]? { withValue(of: field) { [UInt8]($0) } }
 
     /// Sets a field. Returns true if it is new. Unless `keepsDeadline` is true, the field no longer expires.
     @discardableResult
     mutating func set(
-        _ field: [UInt8],
-        _ value: [UInt8],
+        _ field: some ByteString,
+        _ value: some ByteString,
         _ configuration: KeyspaceConfiguration,
         keepsDeadline: Bool = false
     ) -> Bool {
@@ -81,7 +81,7 @@ package struct HashValue: ContainerValue {
                 pairs.replace(known + 1..<known + 2, with: value)
                 return false
             } else {
-                field.withUnsafeBufferPointer { field in value.withUnsafeBufferPointer { append(field, $0) } }
+                field.borrow { field in value.borrow { append(field, $0) } }
                 return true
             }
         }
@@ -92,7 +92,7 @@ package struct HashValue: ContainerValue {
 
     /// Returns the length of the former value. Unlike `table[0]`, the parameter is not copied for each access.
     @inline(never)
-    private static func set(_ field: [UInt8], _ value: [UInt8], in table: inout MemberTable) -> Int? {
+    private static func set(_ field: some ByteString, _ value: some ByteString, in table: inout MemberTable) -> Int? {
         let known = table.find(field)
         var former: Int?
         if let known { former = table.withValue(at: known) { $0.count } }
@@ -109,12 +109,12 @@ package struct HashValue: ContainerValue {
     }
 
     /// Removes a field. Returns false if it does not exist.
-    mutating func remove(_ field: [UInt8]) -> Bool {
+    mutating func remove(_ field: some ByteString) -> Bool {
         setDeadline(of: field, 0)
         return removePair(field)
     }
 
-    private mutating func removePair(_ field: [UInt8]) -> Bool {
+    private mutating func removePair(_ field: some ByteString) -> Bool {
         if isCompact {
             guard let index = pairs.find(field, inPairs: true) else { return false }
             pairs.remove(index..<index + 2)
@@ -129,8 +129,8 @@ package struct HashValue: ContainerValue {
     private mutating func convert() {
         var table = MemberTable(seed: seed)
         forEach { field, value in
-            let slot = table.insert([UInt8](field), NoMetadata())
-            table.setValue([UInt8](value), at: slot)
+            let slot = table.insert(field, NoMetadata())
+            table.setValue(value, at: slot)
         }
         tableBytes = pairs.payload
         pairs = .unused
@@ -143,10 +143,10 @@ package struct HashValue: ContainerValue {
     package var nextDeadline: Int64 { deadlines.isEmpty ? 0 : deadlines[0].first }
 
     /// The deadline of a field in milliseconds since 1970, or 0.
-    func deadline(of field: [UInt8]) -> Int64 { deadlines.isEmpty ? 0 : deadlines[0][field] }
+    func deadline(of field: some ByteString) -> Int64 { deadlines.isEmpty ? 0 : deadlines[0][field] }
 
     /// Sets the deadline of a field that exists, or clears it (0).
-    mutating func setDeadline(of field: [UInt8], _ deadline: Int64) {
+    mutating func setDeadline(of field: some ByteString, _ deadline: Int64) {
         if deadlines.isEmpty {
             if deadline == 0 { return }
             deadlines = [Deadlines(seed: seed)]

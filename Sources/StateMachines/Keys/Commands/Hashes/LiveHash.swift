@@ -15,24 +15,24 @@ struct LiveHash {
         count = hash.count - due
     }
 
-    private func isLive(_ field: [UInt8]) -> Bool {
+    private func isLive(_ field: some ByteString) -> Bool {
         if now == 0 { return true }
         let deadline = hash.deadline(of: field)
         return deadline == 0 || deadline > now
     }
 
-    subscript(_ field: [UInt8]) -> [UInt8]? { isLive(field) ? hash[field] : nil }
+    subscript(_ field: some ByteString) -> [UInt8]? { isLive(field) ? hash[field] : nil }
 
     /// Calls `body` with the value of a field. Returns nil if there is no such field.
-    func withValue<R>(of field: [UInt8], _ body: (BorrowedBytes) -> R) -> R? {
+    func withValue<R>(of field: some ByteString, _ body: (BorrowedBytes) -> R) -> R? {
         isLive(field) ? hash.withValue(of: field, body) : nil
     }
 
     /// The deadline of a field, or 0.
-    func deadline(of field: [UInt8]) -> Int64 { hash.deadline(of: field) }
+    func deadline(of field: some ByteString) -> Int64 { hash.deadline(of: field) }
 
     func forEach(_ body: (_ field: BorrowedBytes, _ value: BorrowedBytes) -> Void) {
-        hash.forEach { field, value in if now == 0 || isLive([UInt8](field)) { body(field, value) } }
+        hash.forEach { field, value in if now == 0 || isLive(field) { body(field, value) } }
     }
 
     /// See `HashValue.scan`.

@@ -80,7 +80,7 @@ struct HyperLogLog {
     mutating func count() throws(CommandError) -> Int64 {
         var histogram = Histogram()
         switch encoding {
-        case .dense: forEachDense { histogram.add($0, times: 1) }
+        case .dense: histogram.add { add in forEachDense(add) }
         case .sparse: try forEachRun { _, run in histogram.add(run.value, times: run.length) }
         }
         let count = histogram.estimate
@@ -100,6 +100,12 @@ struct HyperLogLog {
         private var counts = [Int](repeating: 0, count: 64)
 
         mutating func add(_ value: UInt8, times: Int) { counts[Int(value)] += times }
+
+        /// Adds the six-bit values that `registers` provides, without a check for each.
+        @inline(__always)
+        mutating func add(_ registers: (_ add: (UInt8) -> Void) -> Void) {
+            counts.withUnsafeMutableBufferPointer { counts in registers { [counts] in counts[Int($0 & 63)] &+= 1 } }
+        }
 
         /// Only uses operations whose results IEEE 754 defines, because the estimate is part of the replicated state.
         var estimate: Int64 {
@@ -145,7 +151,7 @@ struct HyperLogLog {
 
     /// Adds an element. Returns false if that changes nothing. A sparse encoding that would need more than `sparseMax`
     /// bytes becomes dense.
-    mutating func add(_ element: [UInt8], sparseMax: Int64) throws(CommandError) -> Bool {
+    mutating func add(_ element: some ByteString, sparseMax: Int64) throws(CommandError) -> Bool {
         let hash = HyperLogLog.hash(element)
         let zeros = min((hash >> HyperLogLog.indexBits).trailingZeroBitCount, HyperLogLog.hashBits)
         let index = Int(hash & UInt64(HyperLogLog.registerCount - 1))
@@ -193,10 +199,11 @@ struct HyperLogLog {
     }
 
     /// MurmurHash64A, with Redis's seed.
-    private static func hash(_ element: [UInt8]) -> UInt64 {
+    private static func hash(_ element: some ByteString) -> UInt64 {
         let factor: UInt64 = 0xc6a4_a793_5bd1_e995
         var hash = 0xadc8_3b19 ^ UInt64(element.count) &* factor
-        element.withUnsafeBytes { raw in
+        element.borrow { element in
+            let raw = UnsafeRawBufferPointer(element)
             var position = 0
             while position + 8 <= raw.count {
                 var word = UInt64(littleEndian: raw.loadUnaligned(fromByteOffset: position, as: UInt64.self)) &* factor
@@ -234,10 +241,13 @@ struct HyperLogLog {
     }
 
     /// Calls `body` with the value of each register.
+    @inline(__always)
     private func forEachDense(_ body: (UInt8) -> Void) {
         bytes.withUnsafeBufferPointer { bytes in
-            for place in stride(from: HyperLogLog.headerSize, to: HyperLogLog.denseSize, by: 3) {
-                let four = UInt32(bytes[place]) | UInt32(bytes[place + 1]) << 8 | UInt32(bytes[place + 2]) << 16
+            for group in 0..<HyperLogLog.registerCount / 4 {
+                // The byte before the three is loaded with them, because the last group has none behind it.
+                let four =
+                    UInt32(littleEndian: bytes.load(UInt32.self, at: HyperLogLog.headerSize &- 1 &+ 3 &* group)) >> 8
                 body(UInt8(four & 0x3f))
                 body(UInt8(four >> 6 & 0x3f))
                 body(UInt8(four >> 12 & 0x3f))

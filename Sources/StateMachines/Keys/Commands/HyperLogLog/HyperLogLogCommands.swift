@@ -67,12 +67,14 @@ enum HyperLogLogCommands {
 
 extension Keyspace {
     /// Returns the HyperLogLog at a live key without counting a hit or a miss, or nil if the key is missing.
-    private func peekHyperLogLog(_ database: Int, _ key: [UInt8]) throws(CommandError) -> HyperLogLog? {
+    private func peekHyperLogLog(_ database: Int, _ key: some ByteString) throws(CommandError) -> HyperLogLog? {
         try peek(database, key).map { (value) throws(CommandError) in try HyperLogLog(value) }
     }
 
     /// The same for commands that read, which count a hit or a miss.
-    private mutating func lookUpHyperLogLog(_ database: Int, _ key: [UInt8]) throws(CommandError) -> HyperLogLog? {
+    private mutating func lookUpHyperLogLog(_ database: Int, _ key: some ByteString) throws(CommandError)
+        -> HyperLogLog?
+    {
         try lookUp(database, key).map { (value) throws(CommandError) in try HyperLogLog(value) }
     }
 
@@ -80,7 +82,7 @@ extension Keyspace {
     /// type, and calls `touch` if something has changed. What was changed before an error stays, as in Redis.
     private mutating func editHyperLogLog<R>(
         _ database: Int,
-        _ key: [UInt8],
+        _ key: some ByteString,
         _ body: (inout HyperLogLog) throws(CommandError) -> R
     ) throws(CommandError) -> R {
         let result = editString(database, key, touching: false) { bytes -> Result<R, CommandError> in

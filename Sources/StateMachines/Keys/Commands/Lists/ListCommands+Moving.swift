@@ -43,7 +43,7 @@ extension Keyspace {
         if let element = try moveElement(call, from, to) { return reply.bulk(element) }
         // If the command must not wait, it answers like LMOVE. After a timeout, it answers like BLPOP.
         if call.waiter == nil { return reply.null() }
-        try block(call, at: [call[1]], for: "list", until: deadline, onTimeout: .nullArray, &reply)
+        try block(call, at: call.arguments.part(1...1), for: "list", until: deadline, onTimeout: .nullArray, &reply)
     }
 
     /// Moves an element from the list at the first key to the list at the second. Returns nil if there is none.
@@ -54,7 +54,7 @@ extension Keyspace {
     ) throws(CommandError) -> [UInt8]? {
         let source = call[1]
         let destination = call[2]
-        let isRotation = source == destination
+        let isRotation = source.equals(destination)
         // The type of the destination only matters if there is something to move.
         if let held = peek(call.database, source)?.typeName {
             let waiting = peek(call.database, destination)?.typeName ?? "list"
@@ -109,7 +109,7 @@ extension Keyspace {
         let move = try MultipleMove(call, optionsAt: 6)
         let deadline = try blockDeadline(seconds: call[5])
         if try moveElements(call, move, &reply) { return }
-        try block(call, at: [call[1]], for: "list", until: deadline, onTimeout: .nullArray, &reply)
+        try block(call, at: call.arguments.part(1...1), for: "list", until: deadline, onTimeout: .nullArray, &reply)
     }
 
     /// Replies with the elements in their new order. Returns false if the source has too few.
@@ -125,7 +125,7 @@ extension Keyspace {
         _ = try modify(ListValue.self, call, source, creating: false) { (list, keys) throws(CommandError) in
             while elements.count < move.count, let element = list.pop(move.from) { elements.append(element) }
             if move.keepsOrder, move.from == move.to { elements.reverse() }
-            if source == destination {
+            if source.equals(destination) {
                 for element in elements { list.push(element, move.to) }
             } else {
                 _ = try keys.modify(ListValue.self, call, destination, creating: true) { list, _ in
@@ -151,7 +151,7 @@ extension Keyspace {
         _ reply: inout RESPWriter
     ) throws(CommandError) {
         let deadline = try blockDeadline(seconds: call[call.count - 1])
-        let names = Array(call.arguments[1..<(call.count - 1)])
+        let names = call.arguments.part(1..<call.count - 1)
         for key in names {
             guard let element = try popElement(call, key, end) else { continue }
             reply.array(2)
@@ -163,7 +163,7 @@ extension Keyspace {
 
     /// The arguments of LMPOP and BLMPOP: `numkeys key [key …] LEFT|RIGHT [COUNT count]`.
     private struct MultiplePop {
-        var keys: [[UInt8]]
+        var keys: Arguments
         var end: ListValue.End
         var count: Int64 = 1
 
@@ -171,7 +171,7 @@ extension Keyspace {
             let number = try call.integer(index, in: 1...Int64.max, else: "numkeys should be greater than 0")
             guard number < Int64(call.count - index - 1) else { throw .syntax }
             let word = index + 1 + Int(number)
-            keys = Array(call.arguments[(index + 1)..<word])
+            keys = call.arguments.part(index + 1..<word)
             end = try Keyspace.end(call, word)
             if call.count == word + 1 { return }
             guard call.count >= word + 3, call.isWord(word + 1, "count") else { throw .syntax }

@@ -291,7 +291,7 @@ extension Keyspace {
     /// Pops an element from a list. Returns nil if there is none.
     mutating func popElement(
         _ call: Call,
-        _ key: [UInt8],
+        _ key: some ByteString,
         _ end: ListValue.End
     ) throws(CommandError) -> [UInt8]? {
         try modify(ListValue.self, call, key, creating: false) { list, keys in
@@ -306,7 +306,7 @@ extension Keyspace {
     /// Returns false if there is no list.
     mutating func popElements(
         _ call: Call,
-        _ key: [UInt8],
+        _ key: some ByteString,
         _ count: Int64,
         _ end: ListValue.End,
         withKey: Bool = false,

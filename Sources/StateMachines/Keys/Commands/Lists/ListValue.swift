@@ -130,11 +130,16 @@ package struct ListValue: ContainerValue {
     private mutating func join(_ nodes: ClosedRange<Int>) {
         var joined: [Listpack] = []
         for node in nodes where self[node: node].count > 0 {
-            let next = self[node: node]
-            if let size = joined.last?.bytes.size, size + next.bytes.size <= ListValue.nodeBytes / 2 {
-                joined[joined.count - 1].append(0..<next.count, of: next)
-            } else {
+            var next = self[node: node]
+            guard let size = joined.last?.bytes.size, size + next.bytes.size <= ListValue.nodeBytes / 2 else {
                 joined.append(next)
+                continue
+            }
+            if next.bytes.width == 1, joined[joined.count - 1].bytes.width == 1 {
+                next.prepend(joined.removeLast())
+                joined.append(next)
+            } else {
+                joined[joined.count - 1].append(0..<next.count, of: next)
             }
         }
         others.prepend(head)
@@ -175,9 +180,9 @@ package struct ListValue: ContainerValue {
     }
 
     /// Calls `body` with the positions of an element among the first `limit` from one end, until it returns false.
-    func find(_ element: [UInt8], from end: End, limit: Int, _ body: (_ place: Int) -> Bool) {
+    func find(_ element: some ByteString, from end: End, limit: Int, _ body: (_ place: Int) -> Bool) {
         var place = end == .head ? 0 : count - 1
-        element.withUnsafeBufferPointer { wanted in
+        element.borrow { wanted in
             forEach(end == .head ? 0..<limit : count - limit..<count, reversed: end == .tail) { element in
                 defer { place += end == .head ? 1 : -1 }
                 return !element.equals(wanted) || body(place)
@@ -201,9 +206,9 @@ package struct ListValue: ContainerValue {
 
     // MARK: Mutation
 
-    mutating func push(_ element: [UInt8], _ end: End) { element.withUnsafeBufferPointer { push($0, end) } }
+    mutating func push(_ element: [UInt8], _ end: End) { element.borrow { push($0, end) } }
 
-    private mutating func push(_ element: BorrowedBytes, _ end: End) {
+    mutating func push(_ element: BorrowedBytes, _ end: End) {
         if end == .head, !isOneNode, head.bytes.size >= ListValue.headBytes, head.bytes.width == 1 { passHeadOn() }
         let last = node(at: end)
         let (length, size) = (self[node: last].count, self[node: last].bytes.size)
@@ -256,13 +261,13 @@ package struct ListValue: ContainerValue {
         }
     }
 
-    mutating func replace(at place: Int, with element: [UInt8]) {
+    mutating func replace(at place: Int, with element: BorrowedBytes) {
         let (node, index) = locate(place)
         change(node) { $0.replace(index..<index + 1, with: element) }
         divideIfLarge(node)
     }
 
-    mutating func insert(_ element: [UInt8], at place: Int) {
+    mutating func insert(_ element: BorrowedBytes, at place: Int) {
         guard place < count else { return push(element, .tail) }
         let (node, index) = locate(place)
         change(node) { $0.replace(index..<index, with: element) }
@@ -270,7 +275,7 @@ package struct ListValue: ContainerValue {
     }
 
     /// Removes up to `limit` elements that are equal to `element`, beginning at `end`, and returns how many.
-    mutating func removeAll(_ element: [UInt8], limit: Int, from end: End) -> Int {
+    mutating func removeAll(_ element: some ByteString, limit: Int, from end: End) -> Int {
         var removed = 0
         var changed: ClosedRange<Int>?
         var matches: [Int] = []
@@ -279,7 +284,7 @@ package struct ListValue: ContainerValue {
             let node = end == .head ? step : others.count - step
             let length = self[node: node].count
             var index = end == .head ? 0 : length - 1
-            element.withUnsafeBufferPointer { wanted in
+            element.borrow { wanted in
                 _ = self[node: node].forEach(0..<length, reversed: end == .tail) { element in
                     if element.equals(wanted) { matches.append(index) }
                     index += end == .head ? 1 : -1

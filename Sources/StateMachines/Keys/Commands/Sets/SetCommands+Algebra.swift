@@ -17,7 +17,7 @@ extension Keyspace {
         _ operation: SetOperation,
         _ reply: inout RESPWriter
     ) throws(CommandError) {
-        let members = try combine(call, operation, call.arguments[1...])
+        let members = try combine(call, operation, call.arguments.part(1...))
         reply.set(members.count)
         for member in members { reply.bulk(member) }
     }
@@ -28,8 +28,8 @@ extension Keyspace {
         _ event: String,
         _ reply: inout RESPWriter
     ) throws(CommandError) {
-        if operation == .union { try checkGrowth(byUnionOf: call.arguments[2...], in: call.database) }
-        let members = try combine(call, operation, call.arguments[2...])
+        if operation == .union { try checkGrowth(byUnionOf: call.arguments.part(2...), in: call.database) }
+        let members = try combine(call, operation, call.arguments.part(2...))
         var result = SetValue(seed: containerSeed)
         for member in members { _ = result.insert(member, unpacked) }
         storeResult(call, call[1], result, .set, event)
@@ -41,7 +41,7 @@ extension Keyspace {
     private mutating func combine(
         _ call: Call,
         _ operation: SetOperation,
-        _ names: ArraySlice<[UInt8]>,
+        _ names: Arguments,
         limit: Int = .max
     ) throws(CommandError) -> [[UInt8]] {
         var sets: [SetValue?] = []
@@ -98,6 +98,8 @@ extension Keyspace {
             index += 2
         }
         let most = limit == 0 ? Int.max : Int(limit)
-        reply.integer(min(most, try combine(call, operation, call.arguments[2..<(2 + Int(count))], limit: most).count))
+        reply.integer(
+            min(most, try combine(call, operation, call.arguments.part(2..<(2 + Int(count))), limit: most).count)
+        )
     }
 }

@@ -226,7 +226,7 @@ extension Keyspace {
         guard let source = try peek(SetValue.self, database, from) else { return reply.integer(0) }
         _ = try peek(SetValue.self, database, to)
         guard source.contains(member) else { return reply.integer(0) }
-        if from == to { return reply.integer(1) }
+        if from.equals(to) { return reply.integer(1) }
         _ = try take(member, call)
         let isAdded = try modify(SetValue.self, call, to, creating: true) { (set, keys) throws(CommandError) in
             guard set.insert(member, keys.packing) else { return false }
@@ -239,7 +239,7 @@ extension Keyspace {
 
     /// The first half of SMOVE. It is a separate method so that no reference to the source is left and it changes in
     /// place.
-    private mutating func take(_ member: [UInt8], _ call: Call) throws(CommandError) {
+    private mutating func take(_ member: some ByteString, _ call: Call) throws(CommandError) {
         _ = try modify(SetValue.self, call, call[1], creating: false) { (set, keys) throws(CommandError) in
             _ = set.remove(member)
             keys.touch(call.database, call[1])

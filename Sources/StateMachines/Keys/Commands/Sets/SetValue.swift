@@ -71,7 +71,7 @@ package struct SetValue: ContainerValue {
         }
     }
 
-    package func contains(_ member: [UInt8]) -> Bool {
+    package func contains(_ member: some ByteString) -> Bool {
         switch form {
         case .integers: Decimal.integer(member).map { integers.place(of: $0).isThere } ?? false
         case .words: words.find(member) != nil
@@ -98,7 +98,7 @@ package struct SetValue: ContainerValue {
     }
 
     /// Adds a member. Returns false if it exists already.
-    mutating func insert(_ member: [UInt8], _ limits: PackingLimits) -> Bool {
+    mutating func insert(_ member: some ByteString, _ limits: PackingLimits) -> Bool {
         switch form {
         case .table: return addToTable(member)
         case .words: if contains(member) { return false }
@@ -119,7 +119,7 @@ package struct SetValue: ContainerValue {
         return true
     }
 
-    private mutating func addToTable(_ member: [UInt8]) -> Bool {
+    private mutating func addToTable(_ member: some ByteString) -> Bool {
         guard table[0].add(member, NoMetadata()) else { return false }
         tableBytes += member.count
         return true
@@ -148,7 +148,7 @@ package struct SetValue: ContainerValue {
     }
 
     /// Removes a member. Returns false if it does not exist.
-    mutating func remove(_ member: [UInt8]) -> Bool {
+    mutating func remove(_ member: some ByteString) -> Bool {
         switch form {
         case .integers:
             guard let number = Decimal.integer(member), case (let index, true) = integers.place(of: number) else {

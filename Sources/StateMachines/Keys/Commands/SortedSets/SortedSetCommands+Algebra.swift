@@ -27,7 +27,7 @@ private enum ScoredSet {
         }
     }
 
-    func score(of member: [UInt8]) -> Double? {
+    func score(of member: some ByteString) -> Double? {
         switch self {
         case .none: nil
         case .sorted(let set): set.score(of: member)

@@ -9,7 +9,7 @@ enum SortedSetEnd {
 
 /// `numkeys key… MIN|MAX [COUNT count]`
 private struct MultiPop {
-    var keys: ArraySlice<[UInt8]>
+    var keys: Arguments
     var end: SortedSetEnd
     var count: Int64 = 1
 
@@ -17,7 +17,7 @@ private struct MultiPop {
         let keyCount = try call.integer(first, in: 1...Int64.max, else: "numkeys should be greater than 0")
         guard keyCount < call.count - first - 1 else { throw .syntax }
         var index = first + 1 + Int(keyCount)
-        keys = call.arguments[(first + 1)..<index]
+        keys = call.arguments.part((first + 1)..<index)
         if call.isWord(index, "min") {
             end = .min
         } else if call.isWord(index, "max") {
@@ -36,7 +36,7 @@ private struct MultiPop {
 extension Keyspace {
     /// Returns the first key that holds a sorted set. Another type is an error, except when a command runs again after
     /// it had to wait: it waits for a sorted set, and ignores other types.
-    private func firstSortedSet(_ keys: ArraySlice<[UInt8]>, _ call: Call) throws(CommandError) -> [UInt8]? {
+    private func firstSortedSet(_ keys: Arguments, _ call: Call) throws(CommandError) -> BorrowedBytes? {
         for key in keys {
             guard let value = peek(call.database, key) else { continue }
             if SortedSetValue.unwrap(value) != nil { return key }
@@ -48,7 +48,7 @@ extension Keyspace {
     /// Removes up to `count` rows from one end, and returns them, beginning with the outermost.
     private mutating func popRows(
         _ call: Call,
-        _ key: [UInt8],
+        _ key: some ByteString,
         _ end: SortedSetEnd,
         _ count: Int64
     ) throws(CommandError) -> [SortedRows.Row] {
@@ -67,7 +67,7 @@ extension Keyspace {
         if call.count > 3 { throw .syntax }
         let hasCount = call.count == 3
         let count = hasCount ? try call.integer(2, in: 0...Int64.max, else: Call.positive) : 1
-        guard let key = try firstSortedSet(call.arguments[1...1], call), count > 0 else { return reply.array(0) }
+        guard let key = try firstSortedSet(call.arguments.part(1...1), call), count > 0 else { return reply.array(0) }
         let rows = try popRows(call, key, end, count)
         // Without a count, member and score are next to each other in RESP3 too.
         if hasCount { beginRows(rows.count, withScores: true, &reply) } else { reply.array(2) }
@@ -80,9 +80,9 @@ extension Keyspace {
 
     mutating func bzpop(_ call: Call, _ end: SortedSetEnd, _ reply: inout RESPWriter) throws(CommandError) {
         let deadline = try blockDeadline(seconds: call[call.count - 1])
-        let names = call.arguments[1..<(call.count - 1)]
+        let names = call.arguments.part(1..<(call.count - 1))
         guard let key = try firstSortedSet(names, call) else {
-            return try block(call, at: Array(names), until: deadline, onTimeout: .nullArray, &reply)
+            return try block(call, at: names, until: deadline, onTimeout: .nullArray, &reply)
         }
         reply.array(3)
         reply.bulk(key)
@@ -101,7 +101,7 @@ extension Keyspace {
         let pop = try MultiPop(call, first: 2)
         let deadline = try blockDeadline(seconds: call[1])
         if try popFirst(call, pop, &reply) { return }
-        try block(call, at: Array(pop.keys), until: deadline, onTimeout: .nullArray, &reply)
+        try block(call, at: pop.keys, until: deadline, onTimeout: .nullArray, &reply)
     }
 
     private mutating func popFirst(

@@ -351,7 +351,7 @@ enum SortedSetCommands {
                 keys: [.key([.ow, .update]), .counted([.ro, .access], at: 2)],
                 summary: "Stores the union of sorted sets in a key."
             ) { (keys, call, reply) throws(CommandError) in
-                try keys.checkGrowth(byUnionOf: call.arguments[3...], in: call.database)
+                try keys.checkGrowth(byUnionOf: call.arguments.part(3...), in: call.database)
                 try keys.zalgebraStore(call, .union, "zunionstore", &reply)
             },
         ]

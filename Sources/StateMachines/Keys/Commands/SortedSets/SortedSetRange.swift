@@ -7,17 +7,18 @@ struct ScoreRange {
     private var excludesMin: Bool
     private var excludesMax: Bool
 
-    init(_ min: [UInt8], _ max: [UInt8]) throws(CommandError) {
+    init(_ min: BorrowedBytes, _ max: BorrowedBytes) throws(CommandError) {
         (self.min, excludesMin) = try ScoreRange.bound(min)
         (self.max, excludesMax) = try ScoreRange.bound(max)
     }
 
     /// Parses a bound like strtod, because Redis does not check more here: leading whitespace and numbers out of range
     /// are accepted, and an empty string is 0.
-    private static func bound(_ text: [UInt8]) throws(CommandError) -> (Double, Bool) {
+    private static func bound(_ text: BorrowedBytes) throws(CommandError) -> (Double, Bool) {
         let excludes = text.first == UInt8(ascii: "(")
         let number = text.dropFirst(excludes ? 1 : 0)
         if number.isEmpty { return (0, excludes) }
+        if let value = Decimal.double(BorrowedBytes(rebasing: number)), value != 0 { return (value, excludes) }
         let trimmed = number.drop { $0 == 32 || ($0 >= 9 && $0 <= 13) }
         guard trimmed.count <= 512, let value = Double(String(decoding: trimmed, as: UTF8.self)), !value.isNaN else {
             throw .message("ERR min or max is not a float")
@@ -44,12 +45,12 @@ struct LexRange {
     private var min: Bound
     private var max: Bound
 
-    init(_ min: [UInt8], _ max: [UInt8]) throws(CommandError) {
+    init(_ min: BorrowedBytes, _ max: BorrowedBytes) throws(CommandError) {
         self.min = try LexRange.bound(min)
         self.max = try LexRange.bound(max)
     }
 
-    private static func bound(_ text: [UInt8]) throws(CommandError) -> Bound {
+    private static func bound(_ text: BorrowedBytes) throws(CommandError) -> Bound {
         switch text.first {
         case UInt8(ascii: "-") where text.count == 1: return .first
         case UInt8(ascii: "+") where text.count == 1: return .last

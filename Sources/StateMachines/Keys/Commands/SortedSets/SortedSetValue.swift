@@ -65,7 +65,7 @@ package struct SortedSetValue: ContainerValue {
     }
 
     private func packedScore(_ rank: Int) -> Double { pairs.read { Self.score($0[2 * rank + 1]) } }
-    private func packedRank(of member: [UInt8]) -> Int? { pairs.find(member, inPairs: true).map { $0 / 2 } }
+    private func packedRank(of member: some ByteString) -> Int? { pairs.find(member, inPairs: true).map { $0 / 2 } }
 
     private mutating func insertPacked(_ member: BorrowedBytes, _ score: Double, at rank: Int) {
         Self.withBytes(of: score) { pairs.replace(2 * rank..<2 * rank, with: member, $0) }
@@ -73,18 +73,20 @@ package struct SortedSetValue: ContainerValue {
 
     // MARK: Reading
 
-    func score(of member: [UInt8]) -> Double? {
+    func score(of member: some ByteString) -> Double? {
         isPacked ? packedRank(of: member).map(packedScore) : table?.content.score(of: member)
     }
 
     /// Returns the rank, counted from the lowest score.
-    func rank(of member: [UInt8]) -> Int? { isPacked ? packedRank(of: member) : table?.content.rank(of: member) }
+    func rank(of member: some ByteString) -> Int? {
+        isPacked ? packedRank(of: member) : table?.content.rank(of: member)
+    }
 
     /// Returns how many rows are `before`, which must be true for the first rows and false for all others.
     @inline(__always)
     func rank(_ before: (_ score: Double, _ member: BorrowedBytes) -> Bool) -> Int {
         if let rows = table?.content.rows {
-            return rows.rank { row in row.member.withUnsafeBufferPointer { before(row.score, $0) } }
+            return rows.rank { row in row.member.borrow { before(row.score, $0) } }
         }
         return pairs.read { elements in
             var (low, high) = (0, elements.count / 2)
@@ -109,7 +111,7 @@ package struct SortedSetValue: ContainerValue {
         var (low, high) = (0, rows.count)
         while low < high {
             let middle = (low + high) / 2
-            if rows[middle].member.withUnsafeBufferPointer(before) { low = middle + 1 } else { high = middle }
+            if rows[middle].member.borrow(before) { low = middle + 1 } else { high = middle }
         }
         return low
     }
@@ -182,7 +184,7 @@ package struct SortedSetValue: ContainerValue {
     // MARK: Mutation
 
     @discardableResult
-    mutating func set(_ member: [UInt8], _ score: Double, _ limits: PackingLimits) -> SortedTable.Change {
+    mutating func set(_ member: some ByteString, _ score: Double, _ limits: PackingLimits) -> SortedTable.Change {
         if let change = table?.content.set(member, score) { return change }
         let known = packedRank(of: member)
         if let known {
@@ -195,13 +197,13 @@ package struct SortedSetValue: ContainerValue {
             self = SortedSetValue(table)
             return .added
         }
-        member.withUnsafeBufferPointer { member in
+        member.borrow { member in
             insertPacked(member, score, at: rank { $0 != score ? $0 < score : $1.precedes(member) })
         }
         return known == nil ? .added : .changed
     }
 
-    mutating func remove(_ member: [UInt8]) -> Bool {
+    mutating func remove(_ member: some ByteString) -> Bool {
         if let isRemoved = table?.content.remove(member) { return isRemoved }
         guard let rank = packedRank(of: member) else { return false }
         pairs.remove(2 * rank..<2 * rank + 2)

@@ -46,17 +46,18 @@ struct SortedTable: Sendable {
         case unchanged
     }
 
-    func score(of member: [UInt8]) -> Double? { scores[member] }
+    func score(of member: some ByteString) -> Double? { scores[member] }
 
     /// Returns the rank, counted from the lowest score.
-    func rank(of member: [UInt8]) -> Int? {
-        guard let score = scores[member] else { return nil }
-        return rows.rank(of: SortedRows.Row(score: score, member: member))
+    func rank(of member: some ByteString) -> Int? {
+        guard let slot = scores.find(member) else { return nil }
+        return rows.rank(of: SortedRows.Row(score: scores[slot], member: scores.key(at: slot)))
     }
 
     @discardableResult
-    mutating func set(_ member: [UInt8], _ score: Double) -> Change {
+    mutating func set(_ member: some ByteString, _ score: Double) -> Change {
         guard let slot = scores.find(member) else {
+            let member = member.owned
             scores.insert(member, score)
             rows.insert(SortedRows.Row(score: score, member: member))
             measure(member)
@@ -65,18 +66,19 @@ struct SortedTable: Sendable {
         let old = scores[slot]
         if old == score { return .unchanged }
         scores[slot] = score
-        rows.move(SortedRows.Row(score: old, member: member), to: score)
+        rows.move(SortedRows.Row(score: old, member: scores.key(at: slot)), to: score)
         return .changed
     }
 
-    private mutating func measure(_ member: [UInt8]) {
+    private mutating func measure(_ member: some ByteString) {
         memberBytes += member.count
         longestMember = max(longestMember, member.count)
     }
 
-    mutating func remove(_ member: [UInt8]) -> Bool {
-        guard let score = scores.remove(member) else { return false }
-        rows.remove(SortedRows.Row(score: score, member: member))
+    mutating func remove(_ member: some ByteString) -> Bool {
+        guard let slot = scores.find(member) else { return false }
+        rows.remove(SortedRows.Row(score: scores[slot], member: scores.key(at: slot)))
+        scores.remove(at: slot)
         memberBytes -= member.count
         return true
     }

@@ -81,7 +81,7 @@ extension Keyspace {
             if call.count > 8 { throw StreamCommands.wrongArguments(call) }
             let id = call.isByte(4, "$") ? stream.lastID : try call.streamID(4)
             let group = StreamGroup(
-                name: call[3],
+                name: call[3].owned,
                 lastID: id,
                 entriesRead: keys.capped(options.entriesRead, in: stream)
             )
@@ -122,7 +122,7 @@ extension Keyspace {
                 throw StreamCommands.noGroup(call.text(3), key: call.text(2))
             }
             if stream[group: group].find(consumer: call[4]) != nil { return false }
-            _ = stream[group: group].add(StreamGroup.Consumer(name: call[4], seenTime: keys.now))
+            _ = stream[group: group].add(StreamGroup.Consumer(name: call[4].owned, seenTime: keys.now))
             return true
         }
         if isNew { notify(.stream, "xgroup-createconsumer", call.database, call[2]) }
@@ -206,7 +206,7 @@ private struct PendingRange {
         count = max(0, try call.integer(index + 2))
         start = try call.intervalStart(index)
         end = try call.intervalEnd(index + 1)
-        if index + 3 < call.count { consumer = call[index + 3] }
+        if index + 3 < call.count { consumer = call[index + 3].owned }
     }
 
     func write(_ group: StreamGroup, now: Int64, _ reply: inout RESPWriter) {

@@ -15,8 +15,8 @@ private struct ReadOptions {
     /// CLAIM: pending entries that have been idle for this many milliseconds are delivered before new ones.
     var minimumIdle: Int64?
     var isNoAck = false
-    var group: [UInt8]?
-    var consumer: [UInt8] = []
+    var group: BorrowedBytes?
+    var consumer = BorrowedBytes.nothing
     /// The indices of the keys. The ID for a key is `keys.count` arguments later.
     var keys = 0..<0
 
@@ -89,7 +89,7 @@ private struct ReadOptions {
         .message("ERR The \(option) option is only supported by XREADGROUP. You called XREAD instead.")
     }
 
-    private static func deadline(_ text: [UInt8], _ now: Int64) throws(CommandError) -> Int64 {
+    private static func deadline(_ text: BorrowedBytes, _ now: Int64) throws(CommandError) -> Int64 {
         guard let milliseconds = Decimal.integer(text) else {
             throw .message("ERR timeout is not an integer or out of range")
         }
@@ -134,8 +134,8 @@ extension StreamCommands {
 extension Keyspace {
     mutating func xread(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
         let options = try ReadOptions(call, isGroup: false, now: now, level: level)
-        // The command that runs again if it has to wait. In it, `$` is replaced by the current last ID.
-        var waiting = call
+        // If the command has to wait, `$` is replaced by the current last ID.
+        var replaced: [Int: [UInt8]] = [:]
         var body = reply.makePart()
         var served = 0
         var entries = 0
@@ -149,7 +149,7 @@ extension Keyspace {
                 places.append((stream, stream?.lastEntryID?.previous ?? .zero))
             } else if call.isByte(place, "$") {
                 let last = stream?.lastID ?? .zero
-                waiting.arguments[place] = Array(last.text.utf8)
+                replaced[place] = Array(last.text.utf8)
                 places.append((stream, last))
             } else if call.isByte(place, ">") {
                 throw .message(
@@ -173,8 +173,9 @@ extension Keyspace {
         if served > 0 { return writeRead(served, body, &reply) }
         guard let deadline = options.deadline else { return reply.nullArray() }
         try block(
-            waiting,
-            at: Array(call.arguments[options.keys]),
+            call,
+            replacing: replaced,
+            at: call.arguments.part(options.keys),
             for: "stream",
             until: deadline,
             onTimeout: .nullArray,
@@ -191,7 +192,7 @@ extension Keyspace {
         var options = try ReadOptions(call, isGroup: true, now: now, level: level)
         // What would not fit into the reply stays undelivered.
         options.maxSize = min(options.maxSize, (reply.limit - reply.count) / 2)
-        let group = options.group ?? []
+        let group = options.group ?? .nothing
         // Nil means new entries (`>`).
         var places: [StreamID?] = []
         for index in options.keys {
@@ -253,19 +254,20 @@ extension Keyspace {
         }
         if served > 0 { return writeRead(served, body, &reply) }
         guard let deadline = options.deadline else { return reply.nullArray() }
-        var waiting = call
+        var replaced: [Int: [UInt8]] = [:]
         var wake = deadline
         if let minimum = options.minimumIdle {
             // Looks again when an entry may have become idle, and then waits for the rest of the time.
             let due = max(oldestDelivery + min(minimum, 1 << 60), now + ReadOptions.claimInterval)
             if deadline == 0 || due < deadline {
                 wake = due
-                waiting.arguments[options.timeoutIndex] = Decimal.bytes(of: max(0, deadline - due))
+                replaced[options.timeoutIndex] = Decimal.bytes(of: max(0, deadline - due))
             }
         }
         try block(
-            waiting,
-            at: Array(call.arguments[options.keys]),
+            call,
+            replacing: replaced,
+            at: call.arguments.part(options.keys),
             until: wake,
             onTimeout: wake == deadline ? .nullArray : .retry,
             wakesOnRemoval: true,
@@ -278,7 +280,7 @@ extension Keyspace {
         _ call: Call,
         _ index: Int,
         _ place: Int,
-        _ group: [UInt8]
+        _ group: BorrowedBytes
     ) throws(CommandError) -> StreamID? {
         let stream: StreamValue?
         do throws(CommandError) {
@@ -313,18 +315,18 @@ extension Keyspace {
 
     /// Returns the consumer with this name, and notes that it was seen. Creates the consumer if it does not exist.
     mutating func streamConsumer(
-        _ name: [UInt8],
+        _ name: BorrowedBytes,
         _ stream: inout StreamValue,
         _ group: Int,
         _ database: Int,
-        _ key: [UInt8]
+        _ key: some ByteString
     ) -> Int {
         if let known = stream[group: group].find(consumer: name) {
             stream[group: group].noteSeen(known, now)
             return known
         }
         notify(.stream, "xgroup-createconsumer", database, key)
-        return stream[group: group].add(StreamGroup.Consumer(name: name, seenTime: now))
+        return stream[group: group].add(StreamGroup.Consumer(name: name.owned, seenTime: now))
     }
 }
 

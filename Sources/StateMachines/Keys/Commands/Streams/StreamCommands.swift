@@ -404,7 +404,7 @@ extension Keyspace {
         if case .given(.zero) = options.id {
             throw .message("ERR The ID specified in XADD must be greater than 0-0")
         }
-        let words = call.arguments[fields...]
+        let words = call.arguments.part(fields...)
         let size = words.reduce(0) { $0 + $1.count }
         let added = try modify(StreamValue.self, call, call[1], creating: options.createsStream) {
             (stream, keys) throws(CommandError) -> (id: StreamID, trimmed: Int) in

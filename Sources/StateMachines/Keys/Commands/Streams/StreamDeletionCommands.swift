@@ -41,7 +41,7 @@ enum ReferencePolicy {
     /// ACKED: it is only removed if every group has read and acknowledged it.
     case acknowledged
 
-    init?(_ word: [UInt8]) {
+    init?(_ word: BorrowedBytes) {
         switch word {
         case _ where Call.equals(word, "keepref"): self = .keep
         case _ where Call.equals(word, "delref"): self = .delete
@@ -90,7 +90,7 @@ private enum DeletionOutcome: Int {
 extension Keyspace {
     fileprivate mutating func deleteEntries(
         _ call: Call,
-        acknowledgingIn name: [UInt8]?,
+        acknowledgingIn name: BorrowedBytes?,
         _ reply: inout RESPWriter
     ) throws(CommandError) {
         _ = try peek(StreamValue.self, call.database, call[1])

@@ -55,13 +55,13 @@ struct StreamGroup: Sendable {
         return consumer
     }
 
-    func find(consumer name: [UInt8]) -> Int? {
+    func find(consumer name: some ByteString) -> Int? {
         let index = orderIndex(name)
-        guard index < order.count, consumer(at: order[index]).name == name else { return nil }
+        guard index < order.count, consumer(at: order[index]).name.equals(name) else { return nil }
         return order[index]
     }
 
-    private func orderIndex(_ name: [UInt8]) -> Int {
+    private func orderIndex(_ name: some ByteString) -> Int {
         var low = 0
         var high = order.count
         while low < high {
@@ -85,7 +85,7 @@ struct StreamGroup: Sendable {
     mutating func noteActive(_ place: Int, _ now: Int64) { consumers[place]?.activeTime = now }
 
     /// Removes a consumer and its pending entries, and returns how many there were.
-    mutating func remove(consumer name: [UInt8]) -> Int {
+    mutating func remove(consumer name: some ByteString) -> Int {
         guard let place = find(consumer: name) else { return 0 }
         let mine = consumer(at: place).pending
         mine.forEach { element in

@@ -98,7 +98,7 @@ struct StreamNode: Sendable {
     // MARK: Mutation
 
     /// The size of fields and values as a RESP array.
-    static func replyBytes(_ words: ArraySlice<[UInt8]>) -> Int {
+    static func replyBytes(_ words: Arguments) -> Int {
         words.reduce(lineBytes(words.count)) { $0 + lineBytes($1.count) + $1.count + 2 }
     }
 
@@ -113,7 +113,7 @@ struct StreamNode: Sendable {
     }
 
     /// Appends an entry with these fields and values. Its ID must be greater than those of the others.
-    mutating func append(_ id: StreamID, _ words: ArraySlice<[UInt8]>) {
+    mutating func append(_ id: StreamID, _ words: Arguments) {
         if fields.isEmpty { baseMilliseconds = id.ms }
         let size = StreamNode.replyBytes(words)
         // A varint takes less space than a line of RESP, and the numbers before the values take 30 bytes at most.
@@ -181,7 +181,7 @@ struct StreamNode: Sendable {
         guard fields.count > 2 * replyBytes + 1024 else { return }
         var fresh = StreamNode()
         forEach(0..<count) { entry in
-            fresh.append(entry.id, entry.words[...])
+            Arguments.lend(entry.words) { fresh.append(entry.id, $0) }
             return true
         }
         fresh.noteDeleted(deletedCount, lastID: lastID)
@@ -227,11 +227,11 @@ extension StreamNode.Entry {
     }
 
     func appendReply(to reply: inout RESPWriter) {
-        if reply.admits(fields.count + values.count) { appendReply(to: &reply.bytes) }
+        if reply.admits(fields.count + values.count) { lendReply { reply.buffer.append($0) } }
     }
 
-    /// Appends the fields and values as a RESP array. `RESPWriter` would grow its array three times for each of them.
-    func appendReply(to output: inout [UInt8]) {
+    /// Lends the fields and values as a RESP array.
+    func lendReply(_ body: (UnsafeRawBufferPointer) -> Void) {
         // A line with a length and the end of the text take 25 bytes at most.
         let bound = fields.count + values.count + (2 * pairCount + 1) * 25
         withUnsafeTemporaryAllocation(of: UInt8.self, capacity: bound) { buffer in
@@ -242,7 +242,7 @@ extension StreamNode.Entry {
                 draft.raw(word)
                 draft.endLine()
             }
-            output.append(contentsOf: draft.bytes)
+            body(UnsafeRawBufferPointer(draft.bytes))
         }
     }
 }
@@ -278,9 +278,9 @@ private struct Draft {
         byte(UInt8(rest))
     }
 
-    mutating func text(_ content: [UInt8]) {
+    mutating func text(_ content: BorrowedBytes) {
         varint(UInt64(content.count))
-        content.withUnsafeBufferPointer { raw($0) }
+        raw(content)
     }
 
     @inline(__always)

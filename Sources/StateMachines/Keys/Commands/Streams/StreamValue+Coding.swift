@@ -15,7 +15,7 @@ extension StreamValue {
             node.forEach(0..<node.count) { entry in
                 writer.write(entry.id)
                 writer.writeVarint(UInt64(entry.replyBytes))
-                entry.appendReply(to: &writer.bytes)
+                entry.lendReply { writer.writeRaw($0) }
                 return true
             }
         }
@@ -66,7 +66,7 @@ extension StreamNode {
             guard let words = StreamNode.words(try reader.readRaw(count: length)) else {
                 throw .malformed("stream entry")
             }
-            append(id, words[...])
+            Arguments.lend(words) { append(id, $0) }
         }
         guard count > 0, newestID <= lastID else { throw .malformed("stream ID") }
         noteDeleted(deleted, lastID: lastID)

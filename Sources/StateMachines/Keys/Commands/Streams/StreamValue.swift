@@ -44,7 +44,7 @@ package struct StreamValue: ContainerValue {
     // MARK: Entries
 
     /// Appends an entry with these fields and values, whose ID is greater than `lastID`.
-    mutating func append(_ id: StreamID, _ words: ArraySlice<[UInt8]>, _ configuration: KeyspaceConfiguration) {
+    mutating func append(_ id: StreamID, _ words: Arguments, _ configuration: KeyspaceConfiguration) {
         if !fitsLast(StreamNode.replyBytes(words), configuration) {
             if !nodes.isEmpty { nodes[nodes.count - 1].trim() }
             nodes.append(StreamNode())
@@ -107,7 +107,7 @@ package struct StreamValue: ContainerValue {
         guard let (node, index) = find(id) else { return nil }
         var reply: [UInt8] = []
         nodes[node].forEach(index..<index + 1) { entry in
-            entry.appendReply(to: &reply)
+            entry.lendReply { reply = [UInt8]($0) }
             return true
         }
         return reply
@@ -221,7 +221,7 @@ package struct StreamValue: ContainerValue {
 
     // MARK: Groups
 
-    private func groupIndex(_ name: [UInt8]) -> Int {
+    private func groupIndex(_ name: some ByteString) -> Int {
         var low = 0
         var high = groups.count
         while low < high {
@@ -232,9 +232,9 @@ package struct StreamValue: ContainerValue {
     }
 
     /// Returns the group's index in `groups`.
-    func find(group name: [UInt8]) -> Int? {
+    func find(group name: some ByteString) -> Int? {
         let index = groupIndex(name)
-        return index < groups.count && groups[index].name == name ? index : nil
+        return index < groups.count && groups[index].name.equals(name) ? index : nil
     }
 
     /// Adds a group. Returns false if there is one with the same name.
@@ -245,7 +245,7 @@ package struct StreamValue: ContainerValue {
         return true
     }
 
-    mutating func removeGroup(_ name: [UInt8]) -> Bool {
+    mutating func removeGroup(_ name: some ByteString) -> Bool {
         guard let index = find(group: name) else { return false }
         groupBytes -= groups.remove(at: index).byteEstimate
         return true

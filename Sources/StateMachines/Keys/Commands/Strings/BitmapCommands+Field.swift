@@ -78,7 +78,7 @@ extension Keyspace {
             } else {
                 throw .syntax
             }
-            var field = try BitsField(type: call[index + 1])
+            var field = try BitsField(type: call[index + 1].owned)
             field.offset = try bitOffset(call[index + 2], width: Int64(field.width))
             let value = kind == .get ? 0 : try call.integer(index + 3)
             operations.append(FieldOperation(kind: kind, field: field, value: value, overflow: overflow))

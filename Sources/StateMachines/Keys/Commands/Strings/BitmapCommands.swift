@@ -83,10 +83,10 @@ enum BitmapCommands {
 extension Keyspace {
     /// Parses the offset of a bit, which must be within the longest string that may exist. With `width`, `#3` means the
     /// field with index 3 of that width.
-    func bitOffset(_ text: [UInt8], width: Int64 = 0) throws(CommandError) -> Int64 {
+    func bitOffset(_ text: BorrowedBytes, width: Int64 = 0) throws(CommandError) -> Int64 {
         let isField = width > 0 && text.first == UInt8(ascii: "#")
         let factor = isField ? width : 1
-        guard let number = Decimal.integer(text.dropFirst(isField ? 1 : 0)), number >= 0,
+        guard let number = Decimal.integer(text.part((isField ? 1 : 0)..<text.count)), number >= 0,
             case let (offset, overflow) = number.multipliedReportingOverflow(by: factor), !overflow,
             offset >> 3 < configuration.protoMaxBulkLength
         else { throw .message("ERR bit offset is not an integer or out of range") }
@@ -169,7 +169,7 @@ extension Keyspace {
     }
 
     fileprivate mutating func bitOperation(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
-        guard let operation = BitOperation(call[1], level: level) else { throw .syntax }
+        guard let operation = BitOperation(call[1].owned, level: level) else { throw .syntax }
         if operation.singlesOutFirst, call.count < 5 {
             throw .message("ERR BITOP \(operation.rawValue.uppercased()) must be called with at least two source keys.")
         }

@@ -25,7 +25,7 @@ struct BoundedIncrement {
         func next() throws(CommandError) -> [UInt8] {
             index += 1
             guard index < call.count else { throw .syntax }
-            return call[index]
+            return call[index].owned
         }
         while index < call.count {
             if amount == nil, call.isWord(index, "byint") || call.isWord(index, "byfloat") {

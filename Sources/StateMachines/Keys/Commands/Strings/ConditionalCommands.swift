@@ -79,7 +79,7 @@ extension Keyspace {
     }
 
     fileprivate mutating func delifeq(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
-        guard try peekString(call.database, call[1]) == call[2] else { return reply.integer(0) }
+        guard try peekString(call.database, call[1])?.equals(call[2]) == true else { return reply.integer(0) }
         deleteIfLive(call.database, call[1])
         reply.integer(1)
     }

@@ -226,7 +226,9 @@ enum StringCommands {
     /// SET only reads the key if it has the option GET (db.c: setGetKeys).
     private static func setFlags(_ arguments: [[UInt8]], _ found: inout [KeyPosition]) {
         let reads = arguments.dropFirst(3).contains { Call.equals($0, "get") }
-        let compares = arguments.indices.dropFirst(3).contains { StringComparison(Call(arguments), at: $0) != nil }
+        let compares = arguments.indices.dropFirst(3).contains { index in
+            StoredCall(arguments).lend { StringComparison($0, at: index) != nil }
+        }
         for index in found.indices {
             found[index].flags = reads ? [.rw, .access, .update] : [compares ? .rw : .ow, .update]
         }
@@ -237,20 +239,20 @@ extension Keyspace {
     // MARK: Reading
 
     /// Returns the string at a live key, or nil if the key is missing. Counts a hit or a miss.
-    mutating func lookUpString(_ database: Int, _ key: [UInt8]) throws(CommandError) -> [UInt8]? {
+    mutating func lookUpString(_ database: Int, _ key: some ByteString) throws(CommandError) -> [UInt8]? {
         guard let value = lookUp(database, key) else { return nil }
         guard let bytes = value.stringBytes else { throw .wrongType }
         return bytes
     }
 
     /// The same for commands that write: does not count a hit or a miss.
-    func peekString(_ database: Int, _ key: [UInt8]) throws(CommandError) -> [UInt8]? {
+    func peekString(_ database: Int, _ key: some ByteString) throws(CommandError) -> [UInt8]? {
         guard let value = peek(database, key) else { return nil }
         guard let bytes = value.stringBytes else { throw .wrongType }
         return bytes
     }
 
-    func stringLength(_ database: Int, _ key: [UInt8]) throws(CommandError) -> Int? {
+    func stringLength(_ database: Int, _ key: some ByteString) throws(CommandError) -> Int? {
         try peekString(database, key)?.count
     }
 
@@ -261,25 +263,22 @@ extension Keyspace {
 
     /// Writes the string at a slot. Returns false if the value has another type.
     private mutating func writeString(_ database: Int, _ slot: Int32, _ reply: inout RESPWriter) -> Bool {
-        if let string = databases[database].shortString(at: slot) {
+        if let string = databases[database].string(at: slot) {
             reply.bulk(string)
             return true
         }
-        switch databases[database].value(at: slot) {
-        case .string(let bytes): reply.bulk(bytes)
-        case .integer(let number): reply.bulk(number)
-        default: return false
-        }
+        guard case .integer(let number) = databases[database].value(at: slot) else { return false }
+        reply.bulk(number)
         return true
     }
 
     fileprivate mutating func getMany(_ call: Call, _ reply: inout RESPWriter) {
         reply.array(call.count - 1)
-        for (index, key) in call.arguments.dropFirst().enumerated() {
-            if index % KeyProbes.limit == 0 {
-                databases[call.database].prefetch(call.arguments[(index + 1)...].prefix(KeyProbes.limit))
+        for index in 1..<call.count {
+            if index % KeyProbes.limit == 1 {
+                databases[call.database].prefetch(call.arguments.part(index..<min(call.count, index + KeyProbes.limit)))
             }
-            guard let slot = lookUpSlot(call.database, key), writeString(call.database, slot, &reply) else {
+            guard let slot = lookUpSlot(call.database, call[index]), writeString(call.database, slot, &reply) else {
                 reply.null()
                 continue
             }
@@ -327,15 +326,21 @@ extension Keyspace {
     }
 
     /// Stores a string with a deadline (0: none), and notifies subscribers.
-    mutating func setString(_ database: Int, _ key: [UInt8], _ bytes: [UInt8], _ deadline: Int64, keepsDeadline: Bool) {
-        store(database, key, Value(string: bytes), expiresAt: deadline, keepsDeadline: keepsDeadline)
+    mutating func setString(
+        _ database: Int,
+        _ key: BorrowedBytes,
+        _ bytes: BorrowedBytes,
+        _ deadline: Int64,
+        keepsDeadline: Bool
+    ) {
+        store(database, key, string: bytes, expiresAt: deadline, keepsDeadline: keepsDeadline)
         notify(.string, "set", database, key)
         if deadline != 0 { notify(.generic, "expire", database, key) }
     }
 
     fileprivate mutating func setIfMissing(_ call: Call, _ reply: inout RESPWriter) {
         if exists(call.database, call[1]) { return reply.integer(0) }
-        store(call.database, call[1], Value(string: call[2]))
+        store(call.database, call[1], string: call[2])
         notify(.string, "set", call.database, call[1])
         reply.integer(1)
     }
@@ -353,7 +358,7 @@ extension Keyspace {
 
     fileprivate mutating func getSet(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
         try get(call, &reply)
-        store(call.database, call[1], Value(string: call[2]))
+        store(call.database, call[1], string: call[2])
         notify(.string, "set", call.database, call[1])
     }
 
@@ -368,7 +373,7 @@ extension Keyspace {
             try expiry.read(call, &index, or: .persist)
             index += 1
         }
-        if hasRedis8Commands, let time = expiry.time, Decimal.integer(time.text) == nil { throw .notAnInteger }
+        if hasRedis8Commands, let time = expiry.time, time.value == nil { throw .notAnInteger }
         guard let bytes = try lookUpString(call.database, call[1]) else { return reply.null() }
         let deadline = try expiry.time?.keyDeadline(now, "getex")
         reply.bulk(bytes)
@@ -376,7 +381,7 @@ extension Keyspace {
     }
 
     /// Applies the expiry option of GETEX or INCREX. A deadline in the past deletes the key.
-    mutating func changeExpiry(_ database: Int, _ key: [UInt8], to deadline: Int64?, persists: Bool) {
+    mutating func changeExpiry(_ database: Int, _ key: some ByteString, to deadline: Int64?, persists: Bool) {
         guard let slot = slot(database, key) else { return }
         if let deadline, deadline <= now {
             deleteIfLive(database, key)
@@ -402,7 +407,7 @@ extension Keyspace {
         let places = stride(from: 1, to: call.count, by: 2)
         if ifMissing, places.contains(where: { exists(call.database, call[$0]) }) { return reply.integer(0) }
         for place in places {
-            store(call.database, call[place], Value(string: call[place + 1]))
+            store(call.database, call[place], string: call[place + 1])
             notify(.string, "set", call.database, call[place])
         }
         if ifMissing { reply.integer(1) } else { reply.ok() }
@@ -424,7 +429,7 @@ extension Keyspace {
                 }
             )
         } else {
-            store(database, key, Value(string: suffix))
+            store(database, key, string: suffix)
             reply.integer(suffix.count)
         }
         notify(.string, "append", database, key)
@@ -452,7 +457,7 @@ extension Keyspace {
     /// checked the type. Without `touching`, the caller calls `touch` if something has changed.
     mutating func editString<R>(
         _ database: Int,
-        _ key: [UInt8],
+        _ key: some ByteString,
         touching: Bool = true,
         _ body: (inout [UInt8]) -> R
     ) -> R {
@@ -491,7 +496,7 @@ extension Keyspace {
         by amount: Int64,
         _ reply: inout RESPWriter
     ) throws(CommandError) {
-        let slot = databases[call.database].liveSlot(call[1], at: now)
+        let slot = databases[call.database].findLive(call[1], at: now)?.slot
         if let slot, let sum = databases[call.database].objects.change(slot, { $0.add(amount, at: $1) }) {
             if configuration.maxMemoryPolicy.isLFU { countUse(call.database, call[1], slot) }
             touch(call.database, call[1], at: slot)

@@ -31,7 +31,7 @@ struct StringOptions {
 
 /// The conditions IFEQ, IFNE, IFDEQ and IFDNE, which compare a string or its digest with an argument.
 struct StringComparison {
-    private let operand: [UInt8]
+    private let operand: BorrowedBytes
     private let isDigest: Bool
     private let wantsEqual: Bool
 
@@ -46,7 +46,7 @@ struct StringComparison {
     func holds(for value: Value?) throws(CommandError) -> Bool {
         guard let value else { return !wantsEqual }
         guard let bytes = value.stringBytes else { throw .wrongType }
-        guard isDigest else { return (bytes == operand) == wantsEqual }
+        guard isDigest else { return bytes.equals(operand) == wantsEqual }
         guard operand.count == 16 else { throw .message("ERR must be exactly 16 hexadecimal characters") }
         return (StringComparison.digest(of: bytes) == operand.map(KeyCommands.lower)) == wantsEqual
     }

@@ -57,8 +57,8 @@ final class ReplicaReader: Client {
             pending = (command, node, max(old, counter.highest[ObjectIdentifier(node)]?.value ?? 0))
             let token = RequestToken(session: session, command: command)
             if isAtOwner { return broker.execute(token, keyPartition: 0, batch: bytes, isReadOnly: !isWrite) }
-            guard let outcome = broker.readNearby(keyPartition: 0, batch: bytes) else {
-                return broker.readNearby(token, keyPartition: 0, batch: bytes)
+            guard let outcome = broker.read(keyPartition: 0, batch: bytes, isNearby: true) else {
+                return broker.readNearby(token, keyPartition: 0, batch: bytes[...])
             }
             if broker.keyOwnerships().first?.owner != connection.node.id { simulation.sometimes.note(.replicaAnswered) }
             keys(command, .success(outcome))
