@@ -279,7 +279,7 @@ targets[""] = [
         "bench",
         ["ArgumentParser", "COpenSSL", "Histogram", "HistoryChecker", "Locks", "RESP", "WebSocket"],
         path: "bench",
-        files: ["Counts/recorded.json"]
+        files: ["Counts/recorded.json", "Counts/Libraries"]
     )
 ]
 

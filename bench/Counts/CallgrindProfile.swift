@@ -7,8 +7,8 @@ struct CallgrindProfile: Equatable {
     private(set) var timerInstructions = 0.0
     private(set) var allocations = 0.0
 
-    /// Parts of the symbols of the shards' ticks, and of the threads that run background tasks.
-    private static let timers = ["6TickerC4beat", "_dispatch_worker_thread"]
+    /// Parts of the symbols of the shards' ticks, of the threads that run background tasks, and of Redis's tick.
+    private static let timers = ["6TickerC4beat", "_dispatch_worker_thread", "serverCron"]
     private static let allocators: Set<Substring> = ["malloc", "calloc", "realloc", "posix_memalign", "aligned_alloc"]
 
     init() {}

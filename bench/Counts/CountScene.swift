@@ -18,6 +18,7 @@ final class CountScene {
     private let callgrind: Callgrind
     private let entry: Int
 
+    var servers: [ServerProcess] { cluster.servers }
     var node: ClusterFile.Node { cluster.file.nodes[entry] }
 
     init(_ setup: CountSetup, nodes: Int, threads: Int, binary: String, workspace: Workspace) throws {

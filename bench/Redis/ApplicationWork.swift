@@ -101,10 +101,14 @@ enum ApplicationWork: String, CaseIterable {
     }
 
     /// Returns encoded requests for random keys, and the number of commands in each.
-    func requests(_ scripts: Scripts) -> (requests: [[UInt8]], commands: Int) {
+    ///
+    /// - Parameter last: a command that ends each request.
+    func requests(_ scripts: Scripts, last: [String]? = nil) -> (requests: [[UInt8]], commands: Int) {
         var random = Xoshiro256(seed: 1)
         let count = self == .largeSet ? Self.largeKeys : self == .mget ? 1000 : Self.keys
-        let requests = (0..<count).map { _ in commands(scripts) { Int(random.below(UInt64($0))) } }
+        let requests = (0..<count).map { _ in
+            commands(scripts) { Int(random.below(UInt64($0))) } + (last.map { [$0] } ?? [])
+        }
         let encoded = requests.map { commands in
             var batch = RedisBatch()
             for command in commands { batch.append(command) }

@@ -6,7 +6,8 @@ struct RedisBenchmarks: ParsableCommand {
         commandName: "redis",
         abstract: "Measures the key store against redis-server and Valkey.",
         subcommands: [
-            RedisCommands.self, Applications.self, Replicated.self, Memory.self, Neighbours.self, Cache.self,
+            RedisCommands.self, Applications.self, RedisCounts.self, Replicated.self, Memory.self, Neighbours.self,
+            Cache.self,
         ],
         defaultSubcommand: RedisCommands.self
     )

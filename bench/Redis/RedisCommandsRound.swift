@@ -6,6 +6,8 @@ struct RedisCommandsRound {
         var rate: Double
         /// The server's processor time per command.
         var cpuMicroseconds: Double
+        /// The part of that in the busiest process.
+        var busiestMicroseconds: Double
         var latency: Histogram<UInt64>
         var commands: UInt64
         var errors: UInt64
@@ -57,12 +59,12 @@ struct RedisCommandsRound {
         // The warm-up takes a tenth of the time.
         _ = loop.turn(seconds: seconds / 10) { failure != nil }
         latency = LatencySummary.makeHistogram()
-        func serverCPU() -> UInt64 { servers.reduce(0) { $0 + $1.processorMicroseconds() } }
+        func serverCPU() -> [UInt64] { servers.map { $0.processorMicroseconds() } }
         let before = (commands, serverCPU(), ownProcessorMicroseconds(), Clock.now())
         _ = loop.turn(seconds: seconds) { failure != nil }
         let done = commands - before.0
         let elapsed = Clock.seconds(since: before.3)
-        let cpu = Double(serverCPU() - before.1)
+        let cpu = zip(serverCPU(), before.1).map { Double($0 - $1) }
         let own = Double(ownProcessorMicroseconds() - before.2)
         isStopping = true
         _ = loop.turn(seconds: 5) { failure != nil || waiting.allSatisfy { $0 == 0 } }
@@ -70,7 +72,8 @@ struct RedisCommandsRound {
         guard done > 0 else { throw BenchError("\(name): no reply in \(seconds) s") }
         return Result(
             rate: Double(done) / elapsed,
-            cpuMicroseconds: cpu / Double(done),
+            cpuMicroseconds: cpu.reduce(0, +) / Double(done),
+            busiestMicroseconds: (cpu.max() ?? 0) / Double(done),
             latency: latency,
             commands: done,
             errors: errors,

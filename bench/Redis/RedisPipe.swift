@@ -54,6 +54,18 @@ final class RedisPipe {
         return reply
     }
 
+    /// Sends the commands at once, and waits for all replies. Throws if one is an error.
+    func pipeline(_ commands: [[String]]) throws {
+        guard socket.send(commands.flatMap { RedisBatch($0).bytes }) else {
+            throw BenchError("cannot send to Redis: \(lastError())")
+        }
+        for command in commands {
+            guard let reply = try receive(), reply.first?.hasPrefix("-ERR") != true else {
+                throw BenchError("no answer, or an error, to \(command.prefix(2).joined(separator: " "))")
+            }
+        }
+    }
+
     /// Returns the lines of the next value, or nil after a timeout. Throws if the connection is closed.
     func receive() throws -> [String]? {
         while true {

@@ -21,7 +21,8 @@ final class RedisServer {
         isAppendOnly: Bool = false,
         fsync: RedisFsync = .everysec,
         replicaOf master: UInt16? = nil,
-        isClusterNode: Bool = false
+        isClusterNode: Bool = false,
+        launcher: [String] = []
     ) throws {
         let ports = try freePorts(count: 2)
         port = ports[0]
@@ -41,7 +42,7 @@ final class RedisServer {
             ]
         }
         if let master { arguments += ["--replicaof", "127.0.0.1 \(master)"] }
-        server = try ServerProcess(name: name, arguments: arguments, logPath: "\(directory)/redis.log")
+        server = try ServerProcess(name: name, arguments: launcher + arguments, logPath: "\(directory)/redis.log")
         try awaitAnswer()
     }
 

@@ -61,6 +61,8 @@ def measure(section: Section, options: argparse.Namespace, seconds: float) -> st
     command += ["--json", partial, "--html", result.with_suffix(".html")]
     if shown[0] == "peers" and options.uwebsockets:
         command += ["--uwebsockets", options.uwebsockets]
+    if section.name == "applications":
+        command += ["--plot", (options.results if options.tiny else ROOT / "docs/pictures") / "redis.svg"]
     if shown[0] == "regions" and options.python:
         command += ["--python", options.python]
     before = cpu_ticks()

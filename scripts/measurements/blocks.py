@@ -179,6 +179,10 @@ def applications(report: Report) -> str:
     return table(detail(report, "Rate"), "work", *stores)
 
 
+def busiest(report: Report) -> str:
+    return table(detail(report, "CPU"), "work", "redis with replicas", "three, at the owner", "three, at another node")
+
+
 def regions(report: Report) -> str:
     lags = [f"{spread(row['median ms'], row['range'])} ms at {row['lag']}" for row in detail(report, "Lag")]
     return f"A message reaches a subscriber at the standby after {', and '.join(lags)}."
@@ -195,7 +199,7 @@ BLOCKS: dict[str, Callable[..., str]] = {
     "connections": peers("per connection", CONNECTIONS),
     "rooms": rooms,
     "costs": costs,
-    **{make.__name__: make for make in (applications, controls, faults, crowd, ramp, compare, memory, regions)},
+    **{make.__name__: make for make in (applications, busiest, controls, faults, crowd, ramp, compare, memory, regions)},
 }
 # Any other block shows the section of its own name.
-SOURCES = {"faults": ["kills", "faults"], "costs": ["rooms"]}
+SOURCES = {"faults": ["kills", "faults"], "costs": ["rooms"], "busiest": ["applications"]}
