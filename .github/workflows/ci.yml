@@ -68,12 +68,12 @@ jobs:
         with: {persist-credentials: false}
       - uses: actions/download-artifact@v5
         with: {name: "release-${{ matrix.architecture }}", path: dist}
-      - run: scripts/image dist/vencejo-*-linux-*.tar.gz
+      - run: scripts/build-image dist/vencejo-*-linux-*.tar.gz
       - uses: actions/upload-artifact@v4
         with: {name: "image-${{ matrix.architecture }}", path: dist/vencejo-image_*, if-no-files-found: error}
       - name: Check the Containerfile's build stage
         if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
-        run: scripts/image
+        run: scripts/build-image
 
   scan:
     needs: package
@@ -85,7 +85,7 @@ jobs:
       - uses: actions/download-artifact@v5
         with: {pattern: release-*, path: dist}
       - uses: mamba-org/setup-micromamba@v2
-      - run: for sbom in dist/*/*.cdx.json; do scripts/scan "$sbom"; done
+      - run: for sbom in dist/*/*.cdx.json; do scripts/scan-dependencies "$sbom"; done
 
   # docs/internals/testing.md
   search:
@@ -98,7 +98,7 @@ jobs:
         include:
           - {command: scripts/simulate --minutes 120, timeout: 180}
           - {command: scripts/fuzz --minutes 10, timeout: 300}  # for each fuzzer
-          - {command: scripts/hunt, timeout: 360}  # a build and up to ten minutes for each bug
+          - {command: scripts/find-planted-bugs, timeout: 360}  # a build and up to ten minutes for each bug
           - {command: scripts/check-models, timeout: 20}
     runs-on: ubuntu-24.04
     timeout-minutes: ${{ matrix.timeout }}
@@ -158,9 +158,9 @@ jobs:
           source scripts/setup.sh
           prepare_build
           compile_release --package-path ../baseline --product vencejo
-          scripts/stage "$STAGE" --vencejo ../baseline/.build/release/vencejo --output report/baseline
+          scripts/check-acceptance "$STAGE" --vencejo ../baseline/.build/release/vencejo --output report/baseline
       - run: >-
-          scripts/stage "$STAGE" ${BASELINE:+--baseline report/baseline/report.json}
+          scripts/check-acceptance "$STAGE" ${BASELINE:+--baseline report/baseline/report.json}
           --sbom .build/packages/*.cdx.json --output report
       - if: ${{ !cancelled() }}
         uses: actions/upload-artifact@v4

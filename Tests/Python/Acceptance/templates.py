@@ -16,7 +16,7 @@ from aiohttp import web
 
 from harness.checkout import ROOT
 
-sys.path.insert(0, str(ROOT / "scripts/stages"))
+sys.path.insert(0, str(ROOT / "scripts/acceptance"))
 from local_node import OPEN_ROOMS, local_node  # noqa: E402
 
 VENCEJO, TOOL = sys.argv[1:]

@@ -1,4 +1,4 @@
-"""Tests how scripts/stage judges evidence, with stand-ins for the programs that it runs."""
+"""Tests how scripts/check-acceptance judges evidence, with stand-ins for the programs that it runs."""
 
 import json
 import re
@@ -11,7 +11,7 @@ from types import SimpleNamespace
 
 from harness.checkout import ROOT
 
-sys.path.insert(0, str(ROOT / "scripts/stages"))
+sys.path.insert(0, str(ROOT / "scripts/acceptance"))
 import checks  # noqa: E402
 from checks import FAILED, PASSED, UNCHECKED  # noqa: E402
 from criteria import PHASES, STAGES, STEADY  # noqa: E402
@@ -120,7 +120,7 @@ class Checks(unittest.TestCase):
                 Path(folder, name).write_text(f"#!/bin/sh\n{script}\n")
                 Path(folder, name).chmod(0o755)
                 options += (f"--{name}", name)
-            command = [sys.executable, ROOT / "scripts/stages/main.py", "smoke", "--output", ".", *options]
+            command = [sys.executable, ROOT / "scripts/acceptance/main.py", "smoke", "--output", ".", *options]
             return subprocess.run(command, cwd=folder, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL).returncode
 
         with tempfile.TemporaryDirectory() as folder:

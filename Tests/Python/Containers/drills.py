@@ -1,7 +1,7 @@
 """Runs the image, the Compose files and the balancer samples of deploy/ in containers.
 
 Usage: unshare --net --pid --fork --mount-proc python drills.py STORE image|cluster|redis|balancers
-STORE is the directory that scripts/test-images has prepared.
+STORE is the directory that scripts/build-test-images has prepared.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""A private Podman with the images of scripts/test-images, and Docker Compose as its client."""
+"""A private Podman with the images of scripts/build-test-images, and Docker Compose as its client."""
 
 import asyncio
 import json

@@ -1,7 +1,7 @@
-"""Checks the output of scripts/release, the workflow, and scripts/scan against a local database of invented advisories.
+"""Checks the output of scripts/release, the workflow, and scripts/scan-dependencies with invented, local advisories.
 
 Usage: release.py PROGRAM STORE
-STORE is the directory that scripts/test-images has prepared.
+STORE is the directory that scripts/build-test-images has prepared.
 """
 
 import json
@@ -36,7 +36,7 @@ def scan(sbom: Path, database: Path, *advisories: tuple[str, str, str | None]) -
         with zipfile.ZipFile(database / "osv-scanner" / ecosystem.split(":")[0] / "all.zip", "a") as archive:
             archive.writestr(f"TEST-{number}.json", json.dumps({"id": f"TEST-{number}", "affected": [affected]}))
     os.environ["OSV_SCANNER_LOCAL_DB_CACHE_DIRECTORY"] = str(database)
-    return subprocess.run([ROOT / "scripts/scan", sbom, "--offline"], capture_output=True).returncode
+    return subprocess.run([ROOT / "scripts/scan-dependencies", sbom, "--offline"], capture_output=True).returncode
 
 
 def check_scan(sbom: Path, work: Path) -> None:

@@ -39,7 +39,7 @@ struct Simulate: ParsableCommand {
 
     @Flag var shorthands: [Shorthand] = []
 
-    @Option(help: "Run a copy of the simulator with this bug: see scripts/hunt --list.")
+    @Option(help: "Run a copy of the simulator with this bug: see scripts/find-planted-bugs --list.")
     var plant: String?
 
     @Flag(help: "Print every event of --seed.")
@@ -142,7 +142,8 @@ struct Simulate: ParsableCommand {
 
     /// Replaces this process with the script of the checkout in which it was built.
     private func runPlanted(_ bug: String) throws {
-        let script = #filePath.split(separator: "/").dropLast(4).map { "/\($0)" }.joined() + "/scripts/hunt"
+        let root = #filePath.split(separator: "/").dropLast(4).map { "/\($0)" }.joined()
+        let script = root + "/scripts/find-planted-bugs"
         var rest = Array(CommandLine.arguments.dropFirst())
         if let place = rest.firstIndex(of: "--plant") { rest.removeSubrange(place...place + 1) }
         let arguments = [script, bug, "--"] + rest.filter { !$0.hasPrefix("--plant=") }

@@ -12,7 +12,7 @@ extension RealProcesses {
         @Test(
             "the image, the Compose files and the balancer samples lose nothing when containers are stopped or killed",
             .thorough,
-            .enabled(if: isPrepared, "needs scripts/test-images and aiohttp"),
+            .enabled(if: isPrepared, "needs scripts/build-test-images and aiohttp"),
             arguments: ["image", "cluster", "redis", "balancers"]
         )
         func drill(_ name: String) async throws {
@@ -42,7 +42,7 @@ extension RealProcesses {
         @Test(
             "a release is reproducible, has checksums and exact versions, and fails the scan if one is vulnerable",
             .thorough,
-            .enabled(if: isPrepared, "needs scripts/test-images and aiohttp")
+            .enabled(if: isPrepared, "needs scripts/build-test-images and aiohttp")
         )
         func release() async throws {
             let result = try await Python.run("Containers/release.py", [try Executable.vencejo(), store], within: 600)

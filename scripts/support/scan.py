@@ -1,4 +1,4 @@
-"""Runs OSV-Scanner on the components of an SBOM. See scripts/scan."""
+"""Runs OSV-Scanner on the components of an SBOM. See scripts/scan-dependencies."""
 
 import json
 import subprocess

@@ -76,7 +76,8 @@ class Evidence:
     def scan(self) -> Run:
         if not self._options.sbom:
             raise Missing("pass --sbom with the file that scripts/release writes")
-        return self._run("scan", "scripts/scan", [ROOT / "scripts/scan", self._options.sbom], {})
+        script = "scripts/scan-dependencies"
+        return self._run("scan", script, [ROOT / script, self._options.sbom], {})
 
     def _run(self, name: str, label: str, command: list, settings: dict[str, str]) -> Run:
         if name in self.runs:

@@ -61,14 +61,14 @@ SMOKE = [
         *tests("ProtocolTests/heartbeat ProtocolTests/deadClient"),
         Column(STEADY, "Resources", "ping p95 ms", "ping_p95", row="messages"),
         Succeeds(STEADY),
-        phase="phase1",
+        phase="before-pilot",
     ),
     Criterion(
         "A broadcast reaches its room on every node: complete, in order and in time",
         Test("ProtocolTests/roomIsolation"),
         Succeeds(PROPAGATION),
         AtMost(PROPAGATION, "", "latency.p95", "message_p95"),
-        phase="phase1",
+        phase="before-pilot",
     ),
 ]
 
@@ -81,15 +81,17 @@ LOAD = [
         Column(SOAK, "Stability", "ratio", "churn_ratio", row="churn"),
         Column(SOAK, "Stability", "ratio", 0.2, row="CPU imbalance"),
         Succeeds(SOAK),
-        phase="phase1",
+        phase="before-pilot",
     ),
     Criterion(
         "Neither the p99 nor memory drifts in a soak of at least ten minutes",
         *(Column(SOAK, "Drift", "last third", "limit", row=row) for row in ("p99 ms", "RssAnon", "worst node")),
         Succeeds(SOAK),
-        phase="phase3",
+        phase="before-production",
     ),
-    Criterion("Clusters of 2, 4 and 8 nodes carry their profiles", *map(Succeeds, [SOAK, *PROFILES]), phase="phase2"),
+    Criterion(
+        "Clusters of 2, 4 and 8 nodes carry their profiles", *map(Succeeds, [SOAK, *PROFILES]), phase="before-scaling"
+    ),
     Criterion("20,000 connections also meet the objectives on 2 and on 8 nodes", *map(Succeeds, SPREADS)),
     Criterion(
         "Rising rates of deliveries and of subscriptions reach a limit, lose nothing, and the cluster recovers",
@@ -101,22 +103,24 @@ LOAD = [
         Test("DeliveryTests/burst"),
         AtMost(BURST, "idle after a burst", "errors", 0),
         Succeeds(BURST),
-        phase="phase2",
+        phase="before-scaling",
     ),
     Criterion(
         "Clients resume in time, at the same node or at another",
         Test("ProtocolTests/recovery"),
         AtMost(SCALE, "resume", "latency.max", "client_recovery"),
         Succeeds(SCALE),
-        phase="phase1",
+        phase="before-pilot",
     ),
-    Criterion("Resubscribing replays what was missed, once and in order", Succeeds(RESUBSCRIBE), phase="phase3"),
+    Criterion(
+        "Resubscribing replays what was missed, once and in order", Succeeds(RESUBSCRIBE), phase="before-production"
+    ),
     Criterion(
         "Each alert, such as for send errors, churn or imbalance, fires on metrics that exist",
         *tests("ConditionTests/metrics ConditionTests/tracker"),
-        phase="phase1",
+        phase="before-pilot",
     ),
-    Criterion("The dashboards are up to date", Test("ConditionTests/dashboards"), phase="phase2"),
+    Criterion("The dashboards are up to date", Test("ConditionTests/dashboards"), phase="before-scaling"),
 ]
 
 CHAOS = [
@@ -125,14 +129,14 @@ CHAOS = [
         AtMost(KILL, "reconnect storm", "silenceMilliseconds", "client_recovery"),
         AtMost(KILL, "after the storm", "latency.p95", "message_p95"),
         Succeeds(KILL),
-        phase="phase3",
+        phase="before-production",
     ),
     Criterion(
         "The cluster keeps serving through a crash, a split and a flapping link, and recovers in time",
         AtMost(FAULTS, "", "silenceMilliseconds", "client_recovery"),
         Column(FAULTS, "Longest silence", "victim ready s", "cluster_recovery"),
         Succeeds(FAULTS),
-        phase="phase3",
+        phase="before-production",
     ),
     Criterion(
         "Retries back off, and succeed once a link stops flapping",
@@ -154,13 +158,15 @@ CHAOS = [
         AtMost(OVERLOAD, "alerts, flood at low priority", "errors", 0),
         Succeeds(OVERLOAD),
     ),
-    Criterion("Clients without WebSockets fall back to HTTP", Test("FallbackTests/wire"), phase="phase3"),
+    Criterion("Clients without WebSockets fall back to HTTP", Test("FallbackTests/wire"), phase="before-production"),
 ]
 
 SECURITY = [
     Criterion("Authentication", *tests("TokenTests/refused TokenTests/upgrade UpgradeTests/apiKey")),
     Criterion(
-        "Authorization", *tests("AccessTests/everyReadPath PolicyTests/roles RedisUserTests/users"), phase="phase3"
+        "Authorization",
+        *tests("AccessTests/everyReadPath PolicyTests/roles RedisUserTests/users"),
+        phase="before-production",
     ),
     Criterion("Validation of input and output", *tests("ProtocolTests/fuzz BoundaryTests/depth TokenTests/speaker")),
     Criterion("Origin checks", *tests("HTTPTests/origins EmulationTests/foreignPages")),
@@ -168,9 +174,9 @@ SECURITY = [
     Criterion(
         "Size limits, and binary and compressed frames",
         *tests("PolicyTests/messageSize EncodingTests/bomb EncodingTests/binary"),
-        phase="phase2",
+        phase="before-scaling",
     ),
-    Criterion("TLS", *tests("ClientTLSTests/clients AccessControlTests/publicListeners"), phase="phase3"),
+    Criterion("TLS", *tests("ClientTLSTests/clients AccessControlTests/publicListeners"), phase="before-production"),
     Criterion("Protection from denial of service", *tests("UpgradeTests/slowHead FloodTests/floods")),
     Criterion("No Swift package or runtime has a known vulnerability, and no system library lacks a fix", Scan()),
     Criterion(
@@ -192,5 +198,5 @@ SECURITY = [
 STAGES = {"smoke": SMOKE, "load": LOAD, "chaos": CHAOS, "security": SECURITY}
 PHASES = {
     phase: [criterion for stage in STAGES.values() for criterion in stage if criterion.phase == phase]
-    for phase in ("phase1", "phase2", "phase3")
+    for phase in ("before-pilot", "before-scaling", "before-production")
 }

@@ -35,7 +35,7 @@ def baseline(path: str) -> dict:
 
 
 def parse_options() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="scripts/stage", description=__doc__)
+    parser = argparse.ArgumentParser(prog="scripts/check-acceptance", description=__doc__)
     add = parser.add_argument
     add("stages", nargs="+", choices=GATES)
     add("--config", type=absolute, default=ROOT / "cluster.toml", help="the file whose [slo] applies")

@@ -38,7 +38,7 @@ def ecosystem() -> str | None:
 
 
 def system_library(package: str) -> dict:
-    """Advisories name the source package, which scripts/scan takes from the properties."""
+    """Advisories name the source package, which scripts/scan-dependencies takes from the properties."""
     fields = "--showformat=${Package} ${Version} ${source:Package} ${source:Version}"
     name, version, source, source_version = output("dpkg-query", "--show", fields, package).split()
     origin = {"ecosystem": ecosystem(), "name": source, "version": source_version}
