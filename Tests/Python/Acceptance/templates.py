@@ -14,7 +14,7 @@ from pathlib import Path
 import aiohttp
 from aiohttp import web
 
-from harness.checkout import ROOT
+from ..harness.checkout import ROOT
 
 sys.path.insert(0, str(ROOT / "scripts/acceptance"))
 from local_node import OPEN_ROOMS, local_node  # noqa: E402

@@ -9,7 +9,7 @@ import unittest
 from pathlib import Path
 from types import SimpleNamespace
 
-from harness.checkout import ROOT
+from ..harness.checkout import ROOT
 
 sys.path.insert(0, str(ROOT / "scripts/acceptance"))
 import checks  # noqa: E402

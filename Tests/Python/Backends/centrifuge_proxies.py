@@ -19,9 +19,9 @@ import jwt
 import websockets
 from aiohttp import web
 from centrifuge import Client, ReplyError, SubscriptionEventHandler
-from http_backends import listening
 
-from harness.processes import free_ports
+from ..harness.processes import free_ports
+from .http_backends import listening
 
 PORT, BACKEND, MESH, GOSSIP, ADMIN, RESP = free_ports(6)
 SECRET = "the-secret-of-this-test-0123456789"

@@ -12,10 +12,11 @@ import sys
 import tempfile
 from contextlib import suppress
 
-import http_backends
-from http_backends import OK, REST, ask, call, client, node, publish, raw_server, until
 from websockets.exceptions import ConnectionClosed
 from websockets.sync.client import connect
+
+from . import http_backends
+from .http_backends import OK, REST, ask, call, client, node, publish, raw_server, until
 
 FORBIDDEN = b"HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
 

@@ -22,9 +22,9 @@ from signal import SIGKILL, SIGTERM
 
 from websockets.sync.client import connect
 
-from harness import waiting
-from harness.clients import call_api
-from harness.processes import free_ports, listens, running
+from ..harness import waiting
+from ..harness.clients import call_api
+from ..harness.processes import free_ports, listens, running
 
 ANSWER = '{"result":{"user":"","data":1}}'
 OK = b"HTTP/1.1 200 OK\r\n"

@@ -14,8 +14,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import jwt
 from websockets.sync.client import connect
 
-from harness.clients import call_api
-from harness.waiting import until
+from ..harness.clients import call_api
+from ..harness.waiting import until
 
 SCENE, SECRET, PORT = sys.argv[1:4]
 gateways = itertools.cycle(sys.argv[4:])

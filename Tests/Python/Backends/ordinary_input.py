@@ -15,7 +15,7 @@ import jwt
 import requests
 from websockets.exceptions import ConnectionClosed
 
-from harness.nodes import API_KEY, SECRET, Starter, main
+from ..harness.nodes import API_KEY, SECRET, Starter, main
 
 NAMESPACES = '[[namespace]]\nprefix = "chat"\npresence = true\n[[namespace]]\nprefix = "board"\nkeyed = true'
 

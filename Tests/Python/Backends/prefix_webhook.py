@@ -11,8 +11,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from standardwebhooks import Webhook
 
-from harness import waiting
-from harness.clients import call_api
+from ..harness import waiting
+from ..harness.clients import call_api
 
 PORT, NEW_SECRET, OLD_SECRET, _, ONE, _, OWNER, _ = sys.argv[1:]
 ROOMS = [f"chat:{number}" for number in range(400)]

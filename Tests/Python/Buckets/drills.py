@@ -20,9 +20,8 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 from http.client import HTTPConnection
 
-from store import BUCKET, KEY, REGION, SECRET, Page, Store, until
-
-from harness.processes import halt
+from ..harness.processes import halt
+from .store import BUCKET, KEY, REGION, SECRET, Page, Store, until
 
 FOLDER, CHAIN = f"s3://{BUCKET}/vencejo", f"s3://{BUCKET}/chain"
 API_KEY = "an-api-key-of-the-tests-only"

@@ -15,9 +15,9 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from urllib.parse import parse_qs, quote
 
-from harness.manual import Page
-from harness.processes import free_ports
-from harness.waiting import until
+from ..harness.manual import Page
+from ..harness.processes import free_ports
+from ..harness.waiting import until
 
 KEY, SECRET, REGION, BUCKET = "TESTKEY", "a/test+secret", "eu-west-3", "my-bucket"
 Headers = dict[str, str]

@@ -17,11 +17,11 @@ from urllib.parse import urlsplit
 import jwt
 from websockets.sync.client import connect
 
-from harness.checkout import ROOT
-from harness.manual import Page, blocks
-from harness.nodes import PROGRAM, SkippedError, main
-from harness.processes import listens
-from harness.waiting import until
+from ..harness.checkout import ROOT
+from ..harness.manual import Page, blocks
+from ..harness.nodes import PROGRAM, SkippedError, main
+from ..harness.processes import listens
+from ..harness.waiting import until
 
 CHAT = '[[namespace]]\nprefix = "chat:"\nsubscribe_roles = ["member"]\n'
 

@@ -1,6 +1,6 @@
 """Commands on a machine with an installed node. They get a private /etc, /var/lib and network.
 
-Usage, as root: unshare --net --mount installed.py VENCEJO test|drill
+Usage, as root: unshare --net --mount python run.py Commands/installed.py VENCEJO test|drill
 The drills run real nodes.
 """
 
@@ -15,11 +15,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-import stand_ins
-from stand_ins import SCRATCH, Node
-
-from harness.processes import running
-from harness.waiting import until
+from ..harness.processes import running
+from ..harness.waiting import until
+from . import stand_ins
+from .stand_ins import SCRATCH, Node
 
 for kind in "net", "mnt":
     assert os.readlink(f"/proc/self/ns/{kind}") != os.readlink(f"/proc/{os.getppid()}/ns/{kind}"), __doc__

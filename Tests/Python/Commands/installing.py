@@ -1,6 +1,6 @@
 """The commands that look at their machine: doctor and prestop. They get a private /etc, /run and network.
 
-Usage, as root: unshare --net --mount installing.py VENCEJO
+Usage, as root: unshare --net --mount python run.py Commands/installing.py VENCEJO
 """
 
 import json
@@ -11,10 +11,9 @@ from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from socketserver import StreamRequestHandler
 
-from stand_ins import SCRATCH, VENCEJO, Cluster, Down, Node, closed_port, member, report, run_all, serve
-
-from harness.processes import listens, spawn
-from harness.waiting import until
+from ..harness.processes import listens, spawn
+from ..harness.waiting import until
+from .stand_ins import SCRATCH, VENCEJO, Cluster, Down, Node, closed_port, member, report, run_all, serve
 
 for kind in "net", "mnt":
     assert os.readlink(f"/proc/self/ns/{kind}") != os.readlink(f"/proc/{os.getppid()}/ns/{kind}"), __doc__

@@ -8,9 +8,9 @@ import json
 import ssl
 import tarfile
 import time
-
 import tomllib
-from stand_ins import Cluster, Down, Node, closed_port, member, partition, report, run_all
+
+from .stand_ins import Cluster, Down, Node, closed_port, member, partition, report, run_all
 
 HEALTHY = dict(hasConflict=False, hasFullDisks=False, healthy=True, reason="", missingCopies=0)
 REDIS_MODE = dict(VENCEJO_CLUSTER_BACKPLANE="redis", VENCEJO_REDIS_URL=f"redis://127.0.0.1:{closed_port()}")

@@ -1,6 +1,6 @@
 """Runs the image, the Compose files and the balancer samples of deploy/ in containers.
 
-Usage: unshare --net --pid --fork --mount-proc python drills.py STORE image|cluster|redis|balancers
+Usage: unshare --net --pid --fork --mount-proc python run.py Containers/drills.py STORE image|cluster|redis|balancers
 STORE is the directory that scripts/build-test-images has prepared.
 """
 
@@ -12,10 +12,9 @@ import sys
 import tempfile
 from pathlib import Path
 
-from engine import Container, Engine, Stack, run, until
-from traffic import Client, Traffic
-
-from harness.checkout import DEPLOY
+from ..harness.checkout import DEPLOY
+from .engine import Container, Engine, Stack, run, until
+from .traffic import Client, Traffic
 
 
 async def get(url, *options):

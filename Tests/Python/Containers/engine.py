@@ -9,10 +9,10 @@ import subprocess
 from functools import partial
 from pathlib import Path
 
-from harness.checkout import DEPLOY
-from harness.processes import spawn
-from harness.tokens import reader_token
-from harness.waiting import until_async
+from ..harness.checkout import DEPLOY
+from ..harness.processes import spawn
+from ..harness.tokens import reader_token
+from ..harness.waiting import until_async
 
 until = partial(until_async, seconds=120, pause=0.5)
 

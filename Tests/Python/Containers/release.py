@@ -12,7 +12,7 @@ import tempfile
 import zipfile
 from pathlib import Path
 
-from harness.checkout import ROOT
+from ..harness.checkout import ROOT
 
 NIO = "github.com/apple/swift-nio"
 

@@ -5,7 +5,8 @@ import contextlib
 import json
 
 import aiohttp
-from engine import until
+
+from .engine import until
 
 INTERRUPTIONS = (aiohttp.ClientError, ConnectionError, asyncio.TimeoutError)
 

@@ -15,11 +15,10 @@ import traceback
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import redis_incidents  # noqa: F401 (adds to DRILLS)
-from incidents import DRILLS, ORIGIN, OUTBOX, WEBHOOK
-from lab import Client, Lab, until
-
-from harness.checkout import DEPLOY
+from ..harness.checkout import DEPLOY, RUNNER
+from . import redis_incidents  # noqa: F401 (adds to DRILLS)
+from .incidents import DRILLS, ORIGIN, OUTBOX, WEBHOOK
+from .lab import Client, Lab, until
 
 FORGED_TOKEN = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJldmUifQ." + "A" * 43
 EXPLAINED_BY_EVENTS = {
@@ -178,7 +177,7 @@ def run_here(options, name):
 
 def run_isolated(options, name):
     command = ["unshare", "--map-root-user", "--net", "--pid", "--mount-proc", "--kill-child"]
-    command += [sys.executable, os.path.abspath(__file__), name, "--isolated", f"--seconds={options.seconds}"]
+    command += [sys.executable, RUNNER, __file__, name, "--isolated", f"--seconds={options.seconds}"]
     command += ["--vencejo", options.vencejo, "--prometheus", options.prometheus]
     environment = {key: value for key, value in os.environ.items() if not key.startswith(("VENCEJO_", "REDIS_"))}
     with tempfile.TemporaryDirectory(prefix=f"drill-{name}-") as folder:

@@ -13,8 +13,8 @@ from collections import namedtuple
 from pathlib import Path
 from urllib.request import urlopen
 
-from lab import BACKEND, Client, Lab, namespace, until
-from provocations import after_steady_minutes, drop, random_names, redis
+from .lab import BACKEND, Client, Lab, namespace, until
+from .provocations import after_steady_minutes, drop, random_names, redis
 
 Drill = namedtuple("Drill", "provoke cause also needs_prometheus")
 DRILLS = {}

@@ -15,10 +15,10 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from urllib.parse import urlencode
 
-from harness import waiting
-from harness.checkout import DEPLOY
-from harness.clients import exchange
-from harness.processes import running
+from ..harness import waiting
+from ..harness.checkout import DEPLOY
+from ..harness.clients import exchange
+from ..harness.processes import running
 
 HERE = Path(__file__).resolve().parent
 GATEWAY, ADMIN, PROMETHEUS = 8000, 9000, 9090

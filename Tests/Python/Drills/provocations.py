@@ -5,7 +5,7 @@ import socket
 import time
 from collections.abc import Callable
 
-from lab import Lab
+from .lab import Lab
 
 
 def redis(lab, *commands, connection=None):

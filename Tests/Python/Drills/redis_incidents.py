@@ -1,8 +1,8 @@
 """How to provoke the conditions about Redis mode, Redis clients and keys."""
 
-from incidents import drill
-from lab import Lab
-from provocations import random_names, redis
+from .incidents import drill
+from .lab import Lab
+from .provocations import random_names, redis
 
 REDIS_MODE = {"cluster.backplane": "redis", "redis.url": "redis://127.0.0.1:6500"}
 

@@ -21,7 +21,7 @@ from typing import Any
 
 import centrifuge
 
-from harness.nodes import API_KEY, Starter
+from ..harness.nodes import API_KEY, Starter
 
 ANSWERS, APPENDS, KILLS = map(int, sys.argv[2:])
 PORTS = [8000, 8010, 8020]

@@ -8,10 +8,10 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import jwt
 from websockets.sync.client import connect
 
-from harness.clients import frame
-from harness.nodes import API_KEY, SECRET, Starter, main
-from harness.processes import halt
-from harness.waiting import until
+from ..harness.clients import frame
+from ..harness.nodes import API_KEY, SECRET, Starter, main
+from ..harness.processes import halt
+from ..harness.waiting import until
 
 BACKEND = "http://localhost:7000"
 

@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from harness.nodes import API_KEY, Starter
+from ..harness.nodes import API_KEY, Starter
 
 ROUNDS = int(sys.argv[2]) if sys.argv[2:] else 5
 PIECE, APPENDS, READS = "word ", 2000, 500

@@ -16,9 +16,9 @@ from pathlib import Path
 
 import redis
 
-from harness.nodes import API_KEY, SECRET, Starter, main
-from harness.processes import halt
-from harness.waiting import until
+from ..harness.nodes import API_KEY, SECRET, Starter, main
+from ..harness.processes import halt
+from ..harness.waiting import until
 
 PLAIN = '[[namespace]]\nprefix = "chat:"\nanonymous_subscribe = true\n'
 EDITABLE = PLAIN + "editable = true\n"

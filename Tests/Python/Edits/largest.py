@@ -6,9 +6,9 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import redis
 
-from harness.clients import frame
-from harness.nodes import API_KEY, SECRET, Starter, main
-from harness.waiting import until
+from ..harness.clients import frame
+from ..harness.nodes import API_KEY, SECRET, Starter, main
+from ..harness.waiting import until
 
 MIB = 1 << 20
 ENTRY = 16 * MIB

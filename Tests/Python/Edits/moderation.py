@@ -9,9 +9,9 @@ from pathlib import Path
 import jwt
 import redis
 
-from harness.clients import frame
-from harness.nodes import API_KEY, SECRET, Starter, main
-from harness.waiting import until
+from ..harness.clients import frame
+from ..harness.nodes import API_KEY, SECRET, Starter, main
+from ..harness.waiting import until
 
 EDITABLE = '[[namespace]]\nprefix = "chat"\neditable = true\nclient_edits = true\nanonymous_subscribe = true\n'
 APP = f'[[pusher_app]]\nid = "1"\nkey = "key"\nsecret = "{SECRET}"\nroom_prefix = ""\n'

@@ -20,7 +20,7 @@ from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-from harness.processes import listens, spawn
+from ..harness.processes import listens, spawn
 
 NGINX, SDK, KILLED, DRAINED, STEADY, *PROXIES = sys.argv[1:]
 CONFIGURATION = f"""

@@ -10,7 +10,7 @@ import sys
 from contextlib import contextmanager
 from http.client import HTTPConnection
 
-from harness.processes import running
+from ..harness.processes import running
 
 PORTS = [int(port) for port in sys.argv[1:]]
 BINARY = "application/octet-stream"

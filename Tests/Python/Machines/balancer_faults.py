@@ -17,9 +17,9 @@ from http.client import HTTPConnection, HTTPException, HTTPResponse
 from pathlib import Path
 from typing import NamedTuple
 
-from harness.checkout import DEPLOY
-from harness.processes import running
-from harness.waiting import until
+from ..harness.checkout import DEPLOY
+from ..harness.processes import running
+from ..harness.waiting import until
 
 
 class Node(NamedTuple):

@@ -8,7 +8,7 @@ import shlex
 import shutil
 import sys
 
-from machines import boot, isolate, shell, start
+from .machines import boot, isolate, shell, start
 
 isolate()
 VENCEJO = sys.argv[1]

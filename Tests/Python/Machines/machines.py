@@ -6,8 +6,9 @@ import sys
 import tempfile
 from pathlib import Path
 
-from harness import waiting
-from harness.processes import TIED, spawn
+from ..harness import waiting
+from ..harness.checkout import RUNNER
+from ..harness.processes import TIED, spawn
 
 
 def isolate():
@@ -16,7 +17,7 @@ def isolate():
         shell("ip link set lo up && ip link add switch up type bridge && ip address add 10.0.0.4/24 dev switch")
         return
     with tempfile.TemporaryDirectory(dir="/tmp") as scratch:
-        command = [*UNSHARE, sys.executable, "-Bu", *map(os.path.abspath, sys.argv)]
+        command = [*UNSHARE, sys.executable, "-Bu", RUNNER, *map(os.path.abspath, sys.argv)]
         environment = {"PATH": "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LANG": "C.UTF-8"}
         sys.exit(subprocess.run(command, cwd=scratch, env=environment, check=False).returncode)
 

@@ -14,10 +14,9 @@ from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Any
 
-from machines import boot, isolate, shell, start
-
-from harness import waiting
-from harness.clients import exchange
+from ..harness import waiting
+from ..harness.clients import exchange
+from .machines import boot, isolate, shell, start
 
 isolate()
 # `isolate` turns every argument into a path.

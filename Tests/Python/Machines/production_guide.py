@@ -11,9 +11,8 @@ import sys
 import time
 from pathlib import Path
 
-from machines import boot, isolate, private_system, shell, until
-
-from harness.checkout import ROOT
+from ..harness.checkout import ROOT
+from .machines import boot, isolate, private_system, shell, until
 
 isolate()
 HERE = Path(__file__).parent

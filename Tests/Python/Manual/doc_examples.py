@@ -13,9 +13,9 @@ import tomllib
 import jwt
 from websockets.sync.client import connect
 
-from harness.checkout import ROOT
-from harness.manual import EXAMPLES, Page, blocks, example, require, until
-from harness.nodes import API_KEY, SECRET, main
+from ..harness.checkout import ROOT
+from ..harness.manual import EXAMPLES, Page, blocks, example, require, until
+from ..harness.nodes import API_KEY, SECRET, main
 
 
 @example("README.md")

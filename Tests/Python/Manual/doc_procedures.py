@@ -10,9 +10,9 @@ from datetime import UTC, datetime
 
 import requests
 
-from harness.manual import EXAMPLES, Page, blocks, example, until
-from harness.nodes import SECRET, main
-from harness.processes import halt
+from ..harness.manual import EXAMPLES, Page, blocks, example, until
+from ..harness.nodes import SECRET, main
+from ..harness.processes import halt
 
 
 def commands(console):

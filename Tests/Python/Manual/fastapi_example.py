@@ -14,12 +14,12 @@ from pathlib import Path
 
 import aiohttp
 
-from harness.balancer import HAPROXY
-from harness.checkout import ROOT
-from harness.manual import blocks
-from harness.nodes import Starter, main
-from harness.processes import listens
-from harness.waiting import until_async
+from ..harness.balancer import HAPROXY
+from ..harness.checkout import ROOT
+from ..harness.manual import blocks
+from ..harness.nodes import Starter, main
+from ..harness.processes import listens
+from ..harness.waiting import until_async
 
 EXAMPLE = ROOT / "examples/fastapi"
 

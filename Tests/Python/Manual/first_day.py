@@ -1,6 +1,6 @@
 """Follows the examples' READMEs, the tutorial and the page on development word for word, with their own ports.
 
-Usage, as root: unshare --net first_day.py VENCEJO chat|pytest|node_test|quotes|tutorial|tarball
+Usage, as root: unshare --net python run.py Manual/first_day.py VENCEJO chat|pytest|node_test|quotes|tutorial|tarball
 With SCREENSHOT set to a file, `chat` saves its picture there.
 """
 
@@ -16,11 +16,11 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
-from harness.checkout import ROOT
-from harness.chromium import Browser, Tab
-from harness.manual import blocks, until
-from harness.nodes import PROGRAM, SkippedError, Starter, main
-from harness.processes import listens
+from ..harness.checkout import ROOT
+from ..harness.chromium import Browser, Tab
+from ..harness.manual import blocks, until
+from ..harness.nodes import PROGRAM, SkippedError, Starter, main
+from ..harness.processes import listens
 
 EXAMPLES = ROOT / "examples"
 TUTORIAL, DEVELOPMENT = ROOT / "docs/web/tutorial.md", ROOT / "docs/getting-started/development.md"

@@ -8,9 +8,9 @@ import jwt
 import yaml
 from jsonschema import Draft202012Validator
 
-from harness.checkout import ROOT
-from harness.nodes import API_KEY, SECRET, Starter, main
-from harness.waiting import until
+from ..harness.checkout import ROOT
+from ..harness.nodes import API_KEY, SECRET, Starter, main
+from ..harness.waiting import until
 
 DOCUMENT = yaml.safe_load((ROOT / "docs/openapi.yaml").read_text())
 TABLES = """

@@ -1,6 +1,6 @@
 """Runs examples/workspace, with its own ports, and uses its page in headless Chromium.
 
-Usage, as root: unshare --net workspace.py VENCEJO example|many_rooms
+Usage, as root: unshare --net python run.py Manual/workspace.py VENCEJO example|many_rooms
 With SCREENSHOTS set to a folder, `example` saves its pictures there.
 """
 
@@ -15,14 +15,14 @@ from http.client import HTTPConnection
 from pathlib import Path
 
 import redis
-from first_day import EXAMPLES, INSTALLING, Laptop, press
 
-from harness.chromium import Tab
-from harness.chromium import until as until_equal
-from harness.clients import exchange
-from harness.manual import until
-from harness.nodes import API_KEY, SECRET, SkippedError, main
-from harness.processes import halt
+from ..harness.chromium import Tab
+from ..harness.chromium import until as until_equal
+from ..harness.clients import exchange
+from ..harness.manual import until
+from ..harness.nodes import API_KEY, SECRET, SkippedError, main
+from ..harness.processes import halt
+from .first_day import EXAMPLES, INSTALLING, Laptop, press
 
 SETTINGS = (EXAMPLES / "workspace/cluster.toml").read_text()
 LEAVE_DELAY = int(tomllib.loads(SETTINGS)["namespace"][0]["leave_delay"].removesuffix("s"))

@@ -1,9 +1,9 @@
 """A cluster whose nodes are restarted, added and removed. Each of its processes has a log of its own."""
 
 
-from harness.processes import TIED
-from harness.region import Region
-from harness.waiting import until
+from ..harness.processes import TIED
+from ..harness.region import Region
+from ..harness.waiting import until
 
 GATEWAY, REDIS, GOSSIP = 8000, 6379, 7947
 # How many seconds anything may take on a busy machine.

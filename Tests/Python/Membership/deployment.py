@@ -13,11 +13,10 @@ import sys
 import time
 from collections import Counter
 
-import deployment_clients as clients
-from changing_cluster import PATIENCE, Cluster
-
-from harness.balancer import haproxy_sample
-from harness.waiting import until
+from ..harness.balancer import haproxy_sample
+from ..harness.waiting import until
+from . import deployment_clients as clients
+from .changing_cluster import PATIENCE, Cluster
 
 # A busy machine causes no elections.
 TIMERS = {

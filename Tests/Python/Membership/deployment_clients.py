@@ -18,11 +18,11 @@ import redis
 import requests
 import rq
 from celery import Celery
-from changing_cluster import PATIENCE
 from websockets.exceptions import WebSocketException
 from websockets.sync.client import connect
 
-from harness.nodes import API_KEY
+from ..harness.nodes import API_KEY
+from .changing_cluster import PATIENCE
 
 HERE = Path(__file__).resolve().parent
 WEB_BALANCER, REDIS_BALANCER = 8080, 6300

@@ -1,6 +1,6 @@
 """Runs two nodes that know each other by name, each in a network namespace, with an unreliable name server.
 
-Usage: unshare --net --mount host_names.py VENCEJO (slow | moved)
+Usage: unshare --net --mount python run.py Membership/host_names.py VENCEJO (slow | moved)
 """
 
 import os
@@ -13,8 +13,8 @@ import threading
 from contextlib import ExitStack
 from pathlib import Path
 
-from harness import waiting
-from harness.processes import running
+from ..harness import waiting
+from ..harness.processes import running
 
 VENCEJO = os.path.abspath(sys.argv[1])
 records = {}

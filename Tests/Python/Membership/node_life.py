@@ -14,13 +14,13 @@ from threading import Event, Thread, Timer
 
 import jwt
 import redis
-from changing_cluster import GATEWAY, PATIENCE, REDIS, Cluster, port
 from websockets.exceptions import ConnectionClosed, InvalidMessage, InvalidStatus
 from websockets.sync.client import connect
 
-from harness.nodes import PROGRAM, SECRET, SkippedError, main
-from harness.processes import halt
-from harness.waiting import until as wait
+from ..harness.nodes import PROGRAM, SECRET, SkippedError, main
+from ..harness.processes import halt
+from ..harness.waiting import until as wait
+from .changing_cluster import GATEWAY, PATIENCE, REDIS, Cluster, port
 
 until = partial(wait, seconds=PATIENCE, ignoring=[OSError, HTTPException, redis.ConnectionError])
 

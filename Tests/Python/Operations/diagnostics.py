@@ -17,9 +17,9 @@ import jwt
 import redis
 from websockets.sync.client import connect
 
-from harness.clients import call_api
-from harness.processes import spawn
-from harness.waiting import until
+from ..harness.clients import call_api
+from ..harness.processes import spawn
+from ..harness.waiting import until
 
 VENCEJO, CONFIG = sys.argv[1:]
 SETTINGS = tomllib.loads(Path(CONFIG).read_text())

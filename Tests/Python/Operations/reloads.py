@@ -20,10 +20,10 @@ import redis
 from websockets.exceptions import ConnectionClosed
 from websockets.sync.client import connect
 
-from harness.clients import call_api
-from harness.nodes import API_KEY, PROGRAM, SECRET, Starter, main
-from harness.processes import halt
-from harness.waiting import until
+from ..harness.clients import call_api
+from ..harness.nodes import API_KEY, PROGRAM, SECRET, Starter, main
+from ..harness.processes import halt
+from ..harness.waiting import until
 
 BACKEND = "http://localhost:7000"
 WEBHOOK = f'[[webhook]]\nname = "orders"\nurl = "{BACKEND}/first"\nroom = "orders"\nsecret = "{SECRET}"\n'

@@ -27,9 +27,9 @@ from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import (
 from opentelemetry.sdk.trace import TracerProvider
 from websockets.sync.client import connect
 
-from harness.checkout import ROOT
-from harness.processes import free_ports, listens, running
-from harness.waiting import until
+from ..harness.checkout import ROOT
+from ..harness.processes import free_ports, listens, running
+from ..harness.waiting import until
 
 MANUAL = ROOT / "docs/operations/opentelemetry.md"
 KEY, PAYLOAD = "the key of the backend", "not for the collector"

@@ -1,6 +1,7 @@
 """Takes the Helm chart through a cluster's life.
 
-Usage: unshare --net --pid --mount-proc --kill-child python chart_drill.py VENCEJO DIRECTORY_OF_KUBERNETES_TOOLS
+Usage: unshare --net --pid --mount-proc --kill-child \\
+    python run.py Orchestrators/chart_drill.py VENCEJO DIRECTORY_OF_KUBERNETES_TOOLS
 """
 
 import json
@@ -9,11 +10,10 @@ import sys
 import time
 from pathlib import Path
 
-from kubelet import CORE, Kubelet, api, certificate, get, secret, start_control_plane
-from sandbox import SMALL, main, request, shell, step, until
-from traffic import Traffic
-
-from harness.checkout import ROOT
+from ..harness.checkout import ROOT
+from .kubelet import CORE, Kubelet, api, certificate, get, secret, start_control_plane
+from .sandbox import SMALL, main, request, shell, step, until
+from .traffic import Traffic
 
 CHART = ROOT / "deploy/helm/vencejo"
 VALUES = {

@@ -1,6 +1,6 @@
 """A backend that gives Celery, RQ, BullMQ and python-socketio some work, with their defaults. Fails if one does.
 
-Usage: REDIS_URL=… python defaults_backend.py, in this folder
+Usage: REDIS_URL=… defaults_backend.py
 """
 
 import asyncio
@@ -16,8 +16,9 @@ from aiohttp import web
 from celery import Celery
 from rq.command import send_shutdown_command
 
-from harness.processes import free_ports, running
-from harness.waiting import until, until_async
+from ..harness.checkout import ROOT
+from ..harness.processes import free_ports, running
+from ..harness.waiting import until, until_async
 
 URL, JOBS, PATIENCE = os.environ["REDIS_URL"], range(10), 120
 app = Celery("shop", broker=URL, backend=URL)
@@ -29,8 +30,8 @@ def double(number):
 
 
 def use_celery():
-    worker = [sys.executable, "-m", "celery", "--app", "defaults_backend", "worker", "--concurrency", "1"]
-    with running(worker, ending=SIGTERM):
+    worker = [sys.executable, "-m", "celery", "--app", __spec__.name, "worker", "--concurrency", "1"]
+    with running(worker, ending=SIGTERM, cwd=ROOT):
         assert [double.delay(number).get(PATIENCE) for number in JOBS] == [2 * number for number in JOBS]
         assert app.control.ping(timeout=PATIENCE, limit=1)
 

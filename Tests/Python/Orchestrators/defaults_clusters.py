@@ -9,9 +9,9 @@ import ssl
 from pathlib import Path
 
 import yaml
-from sandbox import Container, records, request, shell, until, volume
 
-from harness.checkout import DEPLOY
+from ..harness.checkout import DEPLOY
+from .sandbox import Container, records, request, shell, until, volume
 
 # The only setting that is added. The log's cache may take a quarter of the machine's memory, and would hide a leak.
 SMALL_CACHE = {"VENCEJO_LOG_CACHE_SIZE": "16MiB"}

@@ -1,6 +1,7 @@
 """Checks that the files which Vencejo ships or writes are safe for a backend that uses the Redis port.
 
-Usage: unshare --net --pid --mount-proc --kill-child python defaults_drill.py VENCEJO init|chart|compose [--tasks N]
+Usage: unshare --net --pid --mount-proc --kill-child \\
+    python run.py Orchestrators/defaults_drill.py VENCEJO init|chart|compose [--tasks N]
 The chart needs `helm` in the PATH, or in the folder that --tools names.
 """
 
@@ -11,14 +12,14 @@ import os
 import subprocess
 import sys
 import uuid
-from pathlib import Path
 
-import defaults_clusters
 import redis
-from defaults_user import DENIED, GRANTED, MESSAGE, REACHED, UNAVAILABLE, User
-from sandbox import main, step, until
 
-HERE = Path(__file__).resolve().parent
+from ..harness.checkout import RUNNER
+from . import defaults_clusters
+from .defaults_user import DENIED, GRANTED, MESSAGE, REACHED, UNAVAILABLE, User
+from .sandbox import main, step, until
+
 RESULTS = "celery-task-meta-"
 WORKERS, BATCH = 32, 25
 # How often memory is measured in each half of the tasks.
@@ -54,7 +55,8 @@ def run_backend(cluster):
     with Listener(cluster) as listener:
         environment = os.environ | {"REDIS_URL": cluster.redis_url(0)}
         options = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True, "timeout": 600}
-        backend = subprocess.run([sys.executable, "defaults_backend.py"], cwd=HERE, env=environment, **options)
+        command = [sys.executable, RUNNER, "Orchestrators/defaults_backend.py"]
+        backend = subprocess.run(command, env=environment, **options)
         assert backend.returncode == 0, backend.stdout
         channels = dict(listener.messages())
     for expected in RESULTS, "/0.celeryev/", "/0.celery.pidbox", "rq:pubsub:", "socketio":

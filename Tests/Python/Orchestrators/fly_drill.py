@@ -1,6 +1,6 @@
 """Runs the entry point, environment and checks of fly.toml on machines with IPv6 names like Fly's.
 
-Usage: unshare --net --pid --mount-proc --kill-child python fly_drill.py VENCEJO
+Usage: unshare --net --pid --mount-proc --kill-child python run.py Orchestrators/fly_drill.py VENCEJO
 """
 
 import resource
@@ -8,10 +8,9 @@ import secrets
 import signal
 import tomllib
 
-from sandbox import SMALL, Container, main, records, request, step, until, volume
-from traffic import Traffic
-
-from harness.checkout import ROOT
+from ..harness.checkout import ROOT
+from .sandbox import SMALL, Container, main, records, request, step, until, volume
+from .traffic import Traffic
 
 FLY = tomllib.loads((ROOT / "deploy/fly/fly.toml").read_text())
 NAMES = ["CLUSTER_SECRET", "ADMIN_PASSWORD", "AUTH_TOKEN_SECRET", "AUTH_API_KEY", "RESP_PASSWORD"]

@@ -9,9 +9,8 @@ import time
 from collections import deque
 from pathlib import Path
 
-from sandbox import GATEWAY, Container, background, records, request, shell, until, volume
-
-from harness.processes import spawn
+from ..harness.processes import spawn
+from .sandbox import GATEWAY, Container, background, records, request, shell, until, volume
 
 CORE = "/api/v1/namespaces/default"
 CONTROLLERS = "statefulset,job,endpointslice,disruption,serviceaccount,garbagecollector,pvc-protection"

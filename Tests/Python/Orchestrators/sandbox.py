@@ -21,8 +21,8 @@ from contextlib import suppress
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from pathlib import Path
 
-from harness import waiting
-from harness.processes import halt, spawn
+from ..harness import waiting
+from ..harness.processes import halt, spawn
 
 GATEWAY = "192.0.2.1"
 USER = 10001

@@ -7,11 +7,11 @@ import time
 from contextlib import suppress
 
 import redis
-from sandbox import background, request, step, until
 from websockets.exceptions import WebSocketException
 from websockets.sync.client import connect
 
-from harness.tokens import reader_token
+from ..harness.tokens import reader_token
+from .sandbox import background, request, step, until
 
 ROOMS = [f"room{number}" for number in range(16)]
 

@@ -9,8 +9,8 @@ import os
 import signal
 from pathlib import Path
 
-from harness.chromium import Browser, Tab, until
-from harness.nodes import PROGRAM, Starter, main
+from ..harness.chromium import Browser, Tab, until
+from ..harness.nodes import PROGRAM, Starter, main
 
 
 class Page(Tab):

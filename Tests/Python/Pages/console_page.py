@@ -14,9 +14,9 @@ import jwt
 from websockets.exceptions import ConnectionClosed
 from websockets.sync.client import connect
 
-from harness.chromium import Browser, Tab, until
-from harness.clients import call_api
-from harness.nodes import API_KEY, SECRET, Starter, main
+from ..harness.chromium import Browser, Tab, until
+from ..harness.clients import call_api
+from ..harness.nodes import API_KEY, SECRET, Starter, main
 
 PASSWORD, READ_PASSWORD = "a pässword of the tests only", "a-read-password-of-the-tests"
 MARKUP = "<img src=x onerror=alert(1)> a+b&ñ" + "w" * 60

@@ -17,11 +17,11 @@ import uuid
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-from harness.chromium import Browser, Tab
-from harness.clients import call_api
-from harness.nodes import API_KEY, SECRET, Starter, main
-from harness.tokens import sign
-from harness.waiting import until
+from ..harness.chromium import Browser, Tab
+from ..harness.clients import call_api
+from ..harness.nodes import API_KEY, SECRET, Starter, main
+from ..harness.tokens import sign
+from ..harness.waiting import until
 
 ROOMS = [f"$chat:acme:{uuid.uuid4()}" for _ in range(1000)]
 INFO = {"name": "Ann Smith", "avatar": f"https://cdn.example.org/avatars/{uuid.uuid4()}.png"}

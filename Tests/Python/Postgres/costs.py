@@ -14,11 +14,10 @@ from http.client import HTTPConnection
 from itertools import islice
 from statistics import median
 
-from shop import FAILED, ROOMS, Shop, messages, publish, same, subscribe
-
-from harness.database import program
-from harness.nodes import API_KEY
-from harness.waiting import until
+from ..harness.database import program
+from ..harness.nodes import API_KEY
+from ..harness.waiting import until
+from .shop import FAILED, ROOMS, Shop, messages, publish, same, subscribe
 
 WRITERS = 16
 

@@ -12,14 +12,12 @@ import time
 from functools import partial
 from pathlib import Path
 
-import migrations
-import triggers
-from shop import FAILED, MIGRATED, Shop, Writers, messages, metric, publish, same, subscribe
-
-from harness.database import BOUNCER_PORT, PASSWORD, Database, program
-from harness.manual import Page
-from harness.nodes import main
-from harness.region import Region, until
+from ..harness.database import BOUNCER_PORT, PASSWORD, Database, program
+from ..harness.manual import Page
+from ..harness.nodes import main
+from ..harness.region import Region, until
+from . import migrations, triggers
+from .shop import FAILED, MIGRATED, Shop, Writers, messages, metric, publish, same, subscribe
 
 # The columns that Centrifugo's consumer expects.
 CENTRIFUGO = """

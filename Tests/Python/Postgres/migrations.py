@@ -3,8 +3,8 @@
 import json
 import re
 
-from harness.region import until
-from shop import FAILED, MIGRATED, Shop, Writers, messages, metric, same
+from ..harness.region import until
+from .shop import FAILED, MIGRATED, Shop, Writers, messages, metric, same
 
 PRECISE = "2026-01-01 10:00:00.123456"
 MIGRATIONS = [

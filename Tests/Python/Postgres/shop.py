@@ -17,9 +17,9 @@ from typing import Any
 import psycopg
 from psycopg.types.json import Jsonb
 
-from harness.database import PASSWORD, Database
-from harness.processes import halt
-from harness.region import Region, until
+from ..harness.database import PASSWORD, Database
+from ..harness.processes import halt
+from ..harness.region import Region, until
 
 FAILED = "failed-rows"
 MIGRATED = "$outbox-migrated:vencejo_outbox"

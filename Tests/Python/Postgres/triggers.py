@@ -3,8 +3,8 @@
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-from harness.region import until
-from shop import FAILED, MIGRATED, Shop, messages, same
+from ..harness.region import until
+from .shop import FAILED, MIGRATED, Shop, messages, same
 
 
 def updating_trigger(shop: Shop) -> None:

@@ -1,6 +1,6 @@
 """Cuts the power of all nodes at once while clients write and read in every way, and then checks each promise.
 
-    python power_cuts.py PROGRAM [--cuts N] [--nodes 1] [--sync everysec]
+    power_cuts.py PROGRAM [--cuts N] [--nodes 1] [--sync everysec]
 
 Whatever was acknowledged, delivered or read must be there afterwards: once, at its offset, and in its epoch. Every
 other cut tears the unsynced writes instead of dropping them. With `--sync everysec` the drill must fail, which shows
@@ -18,12 +18,11 @@ import time
 from collections import Counter, defaultdict
 from pathlib import Path
 
-from disks import Disk
-from ways import SETTINGS, WAYS, Node
-
-from harness.nodes import API_KEY, PROGRAM, Starter
-from harness.processes import TIED
-from harness.waiting import until
+from ..harness.nodes import API_KEY, PROGRAM, Starter
+from ..harness.processes import TIED
+from ..harness.waiting import until
+from .disks import Disk
+from .ways import SETTINGS, WAYS, Node
 
 
 class Site(Starter):

@@ -14,8 +14,8 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 from websockets.sync.client import connect
 
-from harness.clients import call_api, exchange
-from harness.nodes import API_KEY
+from ..harness.clients import call_api, exchange
+from ..harness.nodes import API_KEY
 
 PUSHER_SECRET = "a-pusher-secret-of-the-tests-only"
 SETTINGS = f"""

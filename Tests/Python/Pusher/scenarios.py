@@ -21,7 +21,7 @@ import pysher
 import requests
 import websocket
 
-from harness.waiting import until_equal
+from ..harness.waiting import until_equal
 
 PORTS = [int(port) for port in sys.argv[1].split(",")]
 TIMEOUT = 40

@@ -12,8 +12,8 @@ from types import SimpleNamespace
 import redis
 from redis.cache import CacheConfig
 
-from harness.checkout import ROOT
-from harness.waiting import until_equal
+from ..harness.checkout import ROOT
+from ..harness.waiting import until_equal
 
 example = SimpleNamespace(**runpy.run_path(str(ROOT / "docs/examples/cache_patterns.py")))
 ports = [int(port) for port in sys.argv[1:]]

@@ -17,9 +17,9 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from harness.nodes import PROGRAM, Starter, main
-from harness.processes import halt
-from harness.waiting import until
+from ..harness.nodes import PROGRAM, Starter, main
+from ..harness.processes import halt
+from ..harness.waiting import until
 
 SERVER = os.environ.get("TARGET", "redis-server")
 TARGET_PORT = 7379

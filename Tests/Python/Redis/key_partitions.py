@@ -14,8 +14,8 @@ from urllib.request import urlopen
 
 import redis
 
-from harness.processes import free_ports, running
-from harness.waiting import until
+from ..harness.processes import free_ports, running
+from ..harness.waiting import until
 
 VENCEJO = os.path.abspath(sys.argv[1])
 FLAG = "--change-key-partitions"

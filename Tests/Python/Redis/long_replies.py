@@ -5,8 +5,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import redis
 
-from harness.nodes import PROGRAM, Starter, main
-from harness.waiting import until
+from ..harness.nodes import PROGRAM, Starter, main
+from ..harness.waiting import until
 
 MIB = 1 << 20
 

@@ -15,9 +15,9 @@ from contextlib import contextmanager
 import redis
 from redis.crc import key_slot
 
-from harness.nodes import PROGRAM, Starter, main
-from harness.processes import halt
-from harness.waiting import until
+from ..harness.nodes import PROGRAM, Starter, main
+from ..harness.processes import halt
+from ..harness.waiting import until
 
 SERVER = os.environ.get("SERVER", "redis-server")
 NODE, OLD = 6379, 7379

@@ -15,9 +15,9 @@ import redis
 from redis.backoff import ConstantBackoff, NoBackoff
 from redis.retry import Retry
 
-from harness.balancer import HAPROXY, haproxy_sample
-from harness.nodes import PROGRAM, Starter, main
-from harness.waiting import until
+from ..harness.balancer import HAPROXY, haproxy_sample
+from ..harness.nodes import PROGRAM, Starter, main
+from ..harness.waiting import until
 
 NODES = ["n1", "n2", "n3"]
 PATIENT, NEVER = Retry(ConstantBackoff(0.1), 600), Retry(NoBackoff(), 0)

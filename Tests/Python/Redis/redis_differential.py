@@ -11,8 +11,8 @@ import tempfile
 
 import redis
 
-from harness.processes import running
-from harness.waiting import until
+from ..harness.processes import running
+from ..harness.waiting import until
 
 # For each subject, the commands that both servers get, those for Redis, and those for Valkey. <a|b> is a choice.
 SUBJECTS = [

@@ -13,8 +13,8 @@ from functools import partial
 
 import redis
 
-from harness.processes import free_ports, running
-from harness.waiting import until
+from ..harness.processes import free_ports, running
+from ..harness.waiting import until
 
 VENCEJO, PORT, SERVER = sys.argv[1:]
 NODE = f"127.0.0.1:{PORT}"

@@ -8,9 +8,9 @@ from concurrent.futures import ThreadPoolExecutor
 import redis
 from redis.cluster import LoadBalancingStrategy
 
-from harness.nodes import Starter, main
-from harness.processes import halt
-from harness.waiting import until
+from ..harness.nodes import Starter, main
+from ..harness.processes import halt
+from ..harness.waiting import until
 
 CLUSTER_PORT, SENTINEL_PORT = 7101, 26379
 

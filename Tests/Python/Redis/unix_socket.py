@@ -5,9 +5,9 @@ import stat
 
 import redis
 
-from harness.checkout import ROOT
-from harness.nodes import Starter, main
-from harness.processes import halt
+from ..harness.checkout import ROOT
+from ..harness.nodes import Starter, main
+from ..harness.processes import halt
 
 
 def serves(starter):

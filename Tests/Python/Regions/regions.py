@@ -13,10 +13,10 @@ from http.client import HTTPConnection
 
 import redis
 
-from harness.checkout import ROOT
-from harness.nodes import PROGRAM, SkippedError, main
-from harness.processes import running
-from harness.region import SECRET, Region, until
+from ..harness.checkout import ROOT
+from ..harness.nodes import PROGRAM, SkippedError, main
+from ..harness.processes import running
+from ..harness.region import SECRET, Region, until
 
 
 def refuses_writes(standby, primary):

@@ -13,9 +13,9 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 
-from harness.nodes import API_KEY, PROGRAM, Starter
-from harness.processes import halt
-from harness.waiting import until
+from ..harness.nodes import API_KEY, PROGRAM, Starter
+from ..harness.processes import halt
+from ..harness.waiting import until
 
 NODES, BATCH, VALUE = range(3), 2000, "v" * 100
 # One in this many rooms and keys is not deleted. A refusal counts once it has lasted for this many seconds.

@@ -16,8 +16,8 @@ import tempfile
 import time
 from pathlib import Path
 
-from harness.processes import free_ports, halt, spawn
-from harness.waiting import until
+from ..harness.processes import free_ports, halt, spawn
+from ..harness.waiting import until
 
 VENCEJO = os.path.abspath(sys.argv[1])
 KEY = "history-costs-0123456789abcdef"

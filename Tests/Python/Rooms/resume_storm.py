@@ -21,8 +21,8 @@ import sys
 import time
 from collections import Counter
 
-from harness.nodes import API_KEY, Starter
-from harness.processes import halt
+from ..harness.nodes import API_KEY, Starter
+from ..harness.processes import halt
 
 UPGRADE = (
     b"GET /connection/websocket HTTP/1.1\r\nHost: storm\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"

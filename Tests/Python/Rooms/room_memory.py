@@ -12,9 +12,9 @@ import sys
 import time
 from pathlib import Path
 
-from harness.nodes import API_KEY, Starter
-from harness.processes import halt
-from harness.waiting import until
+from ..harness.nodes import API_KEY, Starter
+from ..harness.processes import halt
+from ..harness.waiting import until
 
 BYTES_MAX = 300
 WINDOW = 500

@@ -16,8 +16,8 @@ import httpx
 import jwt
 from durable_streams import DurableStream, DurableStreamError, stream
 
-from harness.nodes import API_KEY, SECRET, SkippedError, Starter, main
-from harness.waiting import until
+from ..harness.nodes import API_KEY, SECRET, SkippedError, Starter, main
+from ..harness.waiting import until
 
 KEY, CLOSE, TEXT = {"X-API-Key": API_KEY}, {"Stream-Closed": "true"}, {"Content-Type": "text/plain"}
 NEXT = "stream-next-offset"

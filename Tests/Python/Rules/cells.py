@@ -12,14 +12,14 @@ from urllib.parse import quote
 
 import jwt
 import redis
-from ways import APPS, GATEWAY, PATIENCE, REDIS, Outbox, Redis, Refusal, ServerAPI
 
-from harness.clients import exchange
-from harness.nodes import API_KEY, SECRET, Starter
-from harness.waiting import until
+from ..harness.clients import exchange
+from ..harness.nodes import API_KEY, SECRET, Starter
+from ..harness.waiting import until
+from .ways import APPS, GATEWAY, PATIENCE, REDIS, Outbox, Redis, Refusal, ServerAPI
 
 try:
-    from harness import database
+    from ..harness import database
 except ImportError:
     database = None
 HAS_POSTGRES = bool(database and database.SERVERS)

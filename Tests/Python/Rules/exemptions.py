@@ -1,6 +1,6 @@
 """Every cell in which a rule does not hold, and why. Whatever is not listed here has to hold."""
 
-from ways import (
+from .ways import (
     BACKENDS,
     PUSHER,
     SDKS,

@@ -10,8 +10,8 @@ from select import select
 import jwt
 from websockets.sync.client import connect
 
-from harness.nodes import SECRET, Starter, main
-from harness.waiting import until
+from ..harness.nodes import SECRET, Starter, main
+from ..harness.waiting import until
 
 
 def burst(starter):

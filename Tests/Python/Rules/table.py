@@ -17,10 +17,10 @@ from fnmatch import fnmatch
 from importlib import import_module
 from pathlib import Path
 
-from cells import ADMIN, HAS_POSTGRES, Cell, NotApplied, Site
-from exemptions import ELSEWHERE, EXEMPT, LACKS, MEANS, MODE_LACKS
-from rules import RULES, SUBJECTS
-from ways import GATEWAY, WAYS, Outbox, Refusal
+from .cells import ADMIN, HAS_POSTGRES, Cell, NotApplied, Site
+from .exemptions import ELSEWHERE, EXEMPT, LACKS, MEANS, MODE_LACKS
+from .rules import RULES, SUBJECTS
+from .ways import GATEWAY, WAYS, Outbox, Refusal
 
 MODES = ("standalone", "cluster", "redis")
 # How many cells run at once, besides those that mostly wait.
@@ -125,7 +125,7 @@ def gaps():
 
 def main(arguments):
     for subject in SUBJECTS + [path.stem for path in Path(__file__).parent.glob("rules/[a-z]*.py")]:
-        import_module("rules." + subject)
+        import_module(".rules." + subject, __package__)
     mode = arguments.pop(0) if arguments and arguments[0] in MODES else MODES[0]
     table = Table(mode, [text if ":" in text else text + ":*" for text in arguments or ["*"]])
     if not table.sites:

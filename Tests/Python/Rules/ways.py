@@ -15,7 +15,7 @@ from urllib.parse import quote, urlencode
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 from websockets.sync.client import connect
 
-from harness.waiting import until
+from ..harness.waiting import until
 
 PATIENCE = 60
 GATEWAY, REDIS = 8000, 6379

@@ -11,8 +11,8 @@ from typing import Any
 
 import redis
 
-from harness.processes import TIED, halt, spawn
-from harness.waiting import until_async
+from ..harness.processes import TIED, halt, spawn
+from ..harness.waiting import until_async
 
 # The rules of docs/redis/redis-mode.md.
 ACL = (

@@ -17,7 +17,8 @@ from typing import Any
 
 import websockets
 from redis.crc import key_slot
-from redis_lab import Cluster, Nodes, Server, until
+
+from .redis_lab import Cluster, Nodes, Server, until
 
 VENCEJO, REDIS, SCENARIO = sys.argv[1:]
 STORED = [f"room{number}" for number in range(6)]

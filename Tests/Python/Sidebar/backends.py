@@ -6,11 +6,11 @@ from urllib.parse import quote
 
 import cent
 import redis
-from page import CHAT, Backend, Page, events, hook, refusal, serve
 
-from harness.nodes import API_KEY, SECRET, Starter, main
-from harness.tokens import sign
-from harness.waiting import until, until_equal
+from ..harness.nodes import API_KEY, SECRET, Starter, main
+from ..harness.tokens import sign
+from ..harness.waiting import until, until_equal
+from .page import CHAT, Backend, Page, events, hook, refusal, serve
 
 ROOM = "chat:acme:general"
 FEED = (

@@ -2,12 +2,11 @@
 
 import time
 
-from page import CHAT, Backend, Page, caps, events, hook, refusal, serve
-
-from harness.clients import frame
-from harness.nodes import SECRET, Starter, main
-from harness.tokens import sign
-from harness.waiting import until, until_equal
+from ..harness.clients import frame
+from ..harness.nodes import SECRET, Starter, main
+from ..harness.tokens import sign
+from ..harness.waiting import until, until_equal
+from .page import CHAT, Backend, Page, caps, events, hook, refusal, serve
 
 ROOM = "chat:acme:general"
 

@@ -4,10 +4,10 @@ import json
 from itertools import islice, takewhile
 
 import redis
-from page import CHAT, NOT_STAFF, STAFF, Page, caps, events, hook, refusal, serve
 
-from harness.nodes import SECRET, Starter, main
-from harness.tokens import sign
+from ..harness.nodes import SECRET, Starter, main
+from ..harness.tokens import sign
+from .page import CHAT, NOT_STAFF, STAFF, Page, caps, events, hook, refusal, serve
 
 ROOM = "chat:acme:general"
 PLAIN = '[[namespace]]\nprefix = "chat:"\ndelta = true\n'

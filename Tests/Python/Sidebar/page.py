@@ -10,10 +10,10 @@ from itertools import count
 
 from websockets.exceptions import ConnectionClosed
 
-from harness.clients import call_api
-from harness.nodes import API_KEY, SECRET
-from harness.tokens import sign
-from harness.waiting import until
+from ..harness.clients import call_api
+from ..harness.nodes import API_KEY, SECRET
+from ..harness.tokens import sign
+from ..harness.waiting import until
 
 PATIENCE = 60
 CHAT = """

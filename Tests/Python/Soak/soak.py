@@ -14,9 +14,9 @@ from collections import Counter
 from contextlib import suppress
 from pathlib import Path
 
-from soak_site import NODES, Site
-from soak_verdict import MIB, Sample, judge
-from soak_workloads import WORKLOADS, Round, Workload
+from .soak_site import NODES, Site
+from .soak_verdict import MIB, Sample, judge
+from .soak_workloads import WORKLOADS, Round, Workload
 
 SAMPLE_SECONDS, LEVELLING_MINUTES = 30, 30
 

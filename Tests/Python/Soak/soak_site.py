@@ -1,21 +1,17 @@
 """The soak's three nodes, their standby, a database, and a backend for hooks, webhooks and spans."""
 
 import json
-import sys
 from collections import defaultdict, deque
 from contextlib import suppress
 from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from pathlib import Path
 
-from harness import database
-from harness.clients import exchange
-from harness.nodes import API_KEY, PROGRAM, SECRET, Starter
-from harness.waiting import until
-
-sys.path.append(str(Path(__file__).resolve().parents[1] / "Rules"))
-from cells import ADMIN, BACKEND, HEARTBEAT, toml
-from ways import APPS, GATEWAY, PATIENCE, REDIS
+from ..harness import database
+from ..harness.clients import exchange
+from ..harness.nodes import API_KEY, PROGRAM, SECRET, Starter
+from ..harness.waiting import until
+from ..Rules.cells import ADMIN, BACKEND, HEARTBEAT, toml
+from ..Rules.ways import APPS, GATEWAY, PATIENCE, REDIS
 
 PRIMARY = ["n1", "n2", "n3"]
 NODES = [*PRIMARY, "standby"]

@@ -2,7 +2,7 @@
 
 import unittest
 
-from soak_verdict import MIB, judge
+from .soak_verdict import MIB, judge
 
 
 def verdict(errors=0, stalled=(), exited=(), minutes=120, must_level=True, **curves):

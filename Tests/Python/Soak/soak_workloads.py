@@ -19,12 +19,11 @@ from types import ModuleType, SimpleNamespace
 from typing import Any, NamedTuple
 
 import redis
-from soak_site import API_KEY, PRIMARY, PROGRAM, Site, fetch, port, until
-
-# isort: split
-import ways
-from cells import Visitor
 from websockets.asyncio.client import connect
+
+from ..Rules import ways
+from ..Rules.cells import Visitor
+from .soak_site import API_KEY, PRIMARY, PROGRAM, Site, fetch, port, until
 
 CLASSES = ["guaranteed:", "retained:", "best_effort:"]
 

@@ -1,6 +1,6 @@
 """Upgrades a cluster from 0.6.0 node by node as the changelog says, while a user and a Redis backend keep working.
 
-Usage: VENCEJO_PREVIOUS=PROGRAM_OF_0.6.0 python changed_defaults.py VENCEJO [init] [chart] [newcomer]
+Usage: VENCEJO_PREVIOUS=PROGRAM_OF_0.6.0 changed_defaults.py VENCEJO [init] [chart] [newcomer]
 """
 
 import itertools
@@ -23,10 +23,10 @@ import jwt
 import redis
 from websockets.sync.client import connect
 
-from harness.checkout import DEPLOY
-from harness.clients import exchange
-from harness.nodes import PROGRAM, SkippedError, Starter, main
-from harness.waiting import until
+from ..harness.checkout import DEPLOY
+from ..harness.clients import exchange
+from ..harness.nodes import PROGRAM, SkippedError, Starter, main
+from ..harness.waiting import until
 
 NODES = range(3)
 PORTS = {"gateway": 8000, "resp": 6379, "mesh": 7946, "admin": 9000}

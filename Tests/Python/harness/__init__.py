@@ -1,1 +1,1 @@
-"""What the scripts of several folders need. Each of those folders has a link to this one, so that Python finds it."""
+"""What the drills of several folders need."""

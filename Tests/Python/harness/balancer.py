@@ -3,7 +3,7 @@
 import re
 import shutil
 
-from harness.checkout import DEPLOY, ROOT
+from .checkout import DEPLOY, ROOT
 
 SAMPLE = DEPLOY / "haproxy/haproxy.cfg"
 # The system's, or the one that scripts/test has unpacked.

@@ -12,8 +12,8 @@ from typing import Any
 
 from websockets.sync.client import connect
 
-from harness.nodes import Starter
-from harness.waiting import until_equal
+from .nodes import Starter
+from .waiting import until_equal
 
 until = partial(until_equal, seconds=120, pause=0.1)
 

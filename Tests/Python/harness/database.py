@@ -15,10 +15,10 @@ from typing import Any
 
 import psycopg
 
-from harness.checkout import ROOT
-from harness.nodes import SkippedError
-from harness.processes import running
-from harness.waiting import until
+from .checkout import ROOT
+from .nodes import SkippedError
+from .processes import running
+from .waiting import until
 
 PASSWORD = "a-password-of-the-tests-only"
 PORT, BOUNCER_PORT = 5432, 6432

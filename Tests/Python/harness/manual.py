@@ -13,9 +13,9 @@ from pathlib import Path
 from subprocess import Popen
 from typing import Any
 
-from harness.checkout import ROOT
-from harness.nodes import API_KEY, SkippedError, Starter
-from harness.waiting import until as wait
+from .checkout import ROOT
+from .nodes import API_KEY, SkippedError, Starter
+from .waiting import until as wait
 
 PRELUDE = """
 import assert from "node:assert/strict"

@@ -16,10 +16,10 @@ from pathlib import Path
 from socketserver import BaseServer
 from typing import Any
 
-from harness.checkout import ROOT
-from harness.clients import call_api
-from harness.processes import running
-from harness.waiting import until
+from .checkout import ROOT
+from .clients import call_api
+from .processes import running
+from .waiting import until
 
 PROGRAM = os.path.abspath(sys.argv[1])
 API_KEY, SECRET = "an-api-key-of-the-tests-only", "a-token-secret-of-the-tests-only-0123456789"

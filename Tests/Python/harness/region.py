@@ -13,11 +13,11 @@ import redis
 from websockets.exceptions import ConnectionClosed
 from websockets.sync.client import ClientConnection, connect
 
-from harness.checkout import ROOT
-from harness.clients import exchange
-from harness.nodes import API_KEY, Starter
-from harness.processes import halt
-from harness.waiting import until as wait
+from .checkout import ROOT
+from .clients import exchange
+from .nodes import API_KEY, Starter
+from .processes import halt
+from .waiting import until as wait
 
 SECRET = "a-region-secret-of-the-tests-only"
 NAMESPACES = "".join(

@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from cells import HOOK, NotApplied
+from ..cells import HOOK, NotApplied
 
 # The order of this package's modules in the table. Others come last.
 SUBJECTS = ["credentials", "revocation", "expiry", "hooks", "rights", "limits", "drain", "audit", "senders", "cases"]

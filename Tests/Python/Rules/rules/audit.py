@@ -1,6 +1,6 @@
 """The audit logs have the true action, outcome and user."""
 
-from rules import AUDITED, DENY, MEMBERS, PUBLISH_HOOK, SUBSCRIBE_HOOK, applies, rule
+from . import AUDITED, DENY, MEMBERS, PUBLISH_HOOK, SUBSCRIBE_HOOK, applies, rule
 
 
 def is_audited(cell, event, *outcomes, log="rooms"):

@@ -3,10 +3,10 @@
 import json
 from contextlib import suppress
 
-from cells import AGREE
-from rules import AUDITED, DENY, GUESTS, ONE_PER_SECOND, PER_ADDRESS, PER_USER, PUBLISH_HOOK, QUOTAS, applies, rule
-from rules.audit import is_audited
-from ways import Centrifugo, DurableStream, EventSource, PusherAPI, PusherPrivate, Redis, ServerAPI
+from ..cells import AGREE
+from ..ways import Centrifugo, DurableStream, EventSource, PusherAPI, PusherPrivate, Redis, ServerAPI
+from . import AUDITED, DENY, GUESTS, ONE_PER_SECOND, PER_ADDRESS, PER_USER, PUBLISH_HOOK, QUOTAS, applies, rule
+from .audit import is_audited
 
 
 def share_connection(cell, visitors):

@@ -1,6 +1,6 @@
 """Who gets in at all."""
 
-from rules import GUESTS, HANDSHAKE, rule
+from . import GUESTS, HANDSHAKE, rule
 
 
 @rule("credentials")

@@ -1,7 +1,7 @@
 """A draining node sends every client elsewhere. The cells on a node share one drain."""
 
-from cells import AGREE
-from rules import DRAINED, LOGIN, SUBSCRIBE_HOOK, result, rule
+from ..cells import AGREE
+from . import DRAINED, LOGIN, SUBSCRIBE_HOOK, result, rule
 
 
 @rule("subscribe", nodes=DRAINED, waits=True)

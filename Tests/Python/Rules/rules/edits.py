@@ -2,9 +2,9 @@
 
 from typing import Any
 
-from cells import AGREE, Cell
-from rules import AUDITED, DENY, GUESTS, MEMBERS, PUBLISH_HOOK, result, rule
-from ways import Centrifugo, ServerAPI
+from ..cells import AGREE, Cell
+from ..ways import Centrifugo, ServerAPI
+from . import AUDITED, DENY, GUESTS, MEMBERS, PUBLISH_HOOK, result, rule
 
 EDITABLE = {"editable": True, "client_edits": True}
 

@@ -2,8 +2,8 @@
 
 import time
 
-from cells import AGREE, until
-from rules import LOGIN, OUTAGE, SUBSCRIBE_HOOK, applies, future, past, result, rule
+from ..cells import AGREE, until
+from . import LOGIN, OUTAGE, SUBSCRIBE_HOOK, applies, future, past, result, rule
 
 
 def refuses_token(cell, **claims):

@@ -2,8 +2,9 @@
 
 import json
 
-from cells import AGREE, until
-from rules import (
+from ...harness.nodes import API_KEY
+from ..cells import AGREE, until
+from . import (
     BAN,
     BUSY,
     COME_BACK,
@@ -19,9 +20,6 @@ from rules import (
     result,
     rule,
 )
-
-from harness.nodes import API_KEY
-
 
 # The connect hook
 

@@ -2,9 +2,9 @@
 
 from contextlib import suppress
 
-from cells import until
-from rules import AUDITED, LOGIN, ONE_PER_SECOND, PER_ADDRESS, PER_USER, QUOTAS, rule
-from ways import EventSource, Refusal
+from ..cells import until
+from ..ways import EventSource, Refusal
+from . import AUDITED, LOGIN, ONE_PER_SECOND, PER_ADDRESS, PER_USER, QUOTAS, rule
 
 
 @rule("publish", covers="messageSize", namespace={"max_message_size": "1KiB"})

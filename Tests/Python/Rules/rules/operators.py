@@ -3,10 +3,10 @@
 import json
 from urllib.parse import quote
 
-from cells import ADMIN, Cell
-from rules import AUDITED, rule
-from rules.audit import is_audited
-from ways import ServerAPI
+from ..cells import ADMIN, Cell
+from ..ways import ServerAPI
+from . import AUDITED, rule
+from .audit import is_audited
 
 GRANTED = {"admin_read_messages": "no_password", "admin_publish_messages": "no_password"}
 

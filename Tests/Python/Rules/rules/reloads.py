@@ -1,7 +1,7 @@
 """A reload reaches the clients that are connected, and only those whom it concerns."""
 
-from cells import AGREE, HOOK
-from rules import DENY, MEMBERS, applies, rule
+from ..cells import AGREE, HOOK
+from . import DENY, MEMBERS, applies, rule
 
 # Each reload rereads the namespaces of all cells, so these have nodes of their own.
 OWN_NODES = {"admin_log_level": "notice"}

@@ -5,9 +5,9 @@ from contextlib import suppress
 from functools import partial
 from urllib.parse import quote
 
-from cells import AGREE, until
-from rules import LOGIN, PUBLISH_HOOK, SUBSCRIBE_HOOK, applies, future, result, rule
-from ways import Refusal
+from ..cells import AGREE, until
+from ..ways import Refusal
+from . import LOGIN, PUBLISH_HOOK, SUBSCRIBE_HOOK, applies, future, result, rule
 
 
 def while_deciding(cell, name, interruption, action, answer=AGREE):

@@ -2,8 +2,8 @@
 
 import json
 
-from rules import MEMBERS, SUBSCRIBE_HOOK, result, rule
-from ways import Refusal
+from ..ways import Refusal
+from . import MEMBERS, SUBSCRIBE_HOOK, result, rule
 
 NOT_STAFF = {"key": "for", "cmp": "neq", "val": "staff"}
 

@@ -1,7 +1,7 @@
 """No client can publish in another's name, whichever way the readers have come in."""
 
-from rules import applies, rule
-from ways import Centrifugo, Plain, PusherPresence, Refusal
+from ..ways import Centrifugo, Plain, PusherPresence, Refusal
+from . import applies, rule
 
 
 def impersonate(cell, witness, room, tags=None):

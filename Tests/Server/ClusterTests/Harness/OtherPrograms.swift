@@ -16,9 +16,17 @@ enum Python {
 
     static let hasRedis = has("redis")
 
+    /// Starts a program of the package in `Tests/Python`. Its first argument is a name such as `Redis/moves.py`.
+    static let runner = Checkout.root + "/Tests/Python/run.py"
+
     /// A script in a folder of `Tests/Python`. A name without a folder is one of the older scripts in `Clients`.
     static func script(_ name: String) -> String {
         Checkout.root + (name.contains("/") ? "/Tests/Python/" : "/Tests/Server/ClusterTests/Clients/") + name
+    }
+
+    /// The arguments with which Python starts one of the scripts.
+    private static func invocation(of name: String) -> [String] {
+        name.contains("/") ? [runner, name] : [script(name)]
     }
 
     /// Runs one of the scripts to completion.
@@ -29,7 +37,7 @@ enum Python {
         let sdk = ProcessInfo.processInfo.environment.filter { $0.key == "VENCEJO_CENTRIFUGE_JS" }
         return try await Executable.run(
             executable,
-            [Self.script(script)] + arguments,
+            invocation(of: script) + arguments,
             environment: Executable.environment(sdk),
             within: seconds
         )
@@ -45,7 +53,7 @@ enum Python {
         let lines = Lines()
         let child = try ChildProcess.start(
             executable,
-            [Self.script(script)] + arguments,
+            invocation(of: script) + arguments,
             environment: Executable.environment(environment)
         ) { lines.append($0) }
         defer { child.signal(SIGKILL) }

@@ -36,7 +36,7 @@ extension RealProcesses {
             arguments: RedisProcess.currentServers
         )
         func follow(server: String) async throws {
-            let script = [Python.executable, Python.script("Redis/follow.py"), try Executable.vencejo()]
+            let script = [Python.executable, Python.runner, "Redis/follow.py", try Executable.vencejo()]
             let result = try await Executable.run("/usr/bin/env", ["TARGET=" + server] + script, within: 500)
             #expect(result.exit == .code(0), "\(result.lines)")
         }
@@ -75,7 +75,7 @@ extension RealProcesses {
             arguments: RedisProcess.currentServers
         )
         func allMoves(server: String) async throws {
-            let script = [Python.executable, Python.script("Redis/moves.py"), try Executable.vencejo()]
+            let script = [Python.executable, Python.runner, "Redis/moves.py", try Executable.vencejo()]
             let result = try await Executable.run("/usr/bin/env", ["SERVER=" + server] + script, within: 500)
             #expect(result.exit == .code(0), "\(result.lines)")
         }

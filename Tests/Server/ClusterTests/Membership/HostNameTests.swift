@@ -25,7 +25,7 @@ extension RealProcesses {
     struct HostNameTests {
         private func run(_ scenario: String) async throws {
             let script = [
-                Python.executable, Python.script("Membership/host_names.py"), try Executable.vencejo(), scenario,
+                Python.executable, Python.runner, "Membership/host_names.py", try Executable.vencejo(), scenario,
             ]
             let result = try await Executable.run("/usr/bin/unshare", ["--net", "--mount"] + script, within: 300)
             #expect(result.lines.last == "passed", "\(result.lines.suffix(40).joined(separator: "\n"))")

@@ -10,7 +10,7 @@ extension RealProcesses {
         private func run(_ scenarios: String...) async throws {
             let result = try await Executable.run(
                 Python.executable,
-                [Python.script("Membership/node_life.py"), try Executable.vencejo()] + scenarios,
+                [Python.runner, "Membership/node_life.py", try Executable.vencejo()] + scenarios,
                 environment: Executable.environment(["VENCEJO_PREVIOUS": ReleaseTests.previous.joined(separator: ":")]),
                 within: 600
             )

@@ -5,7 +5,7 @@ extension RealProcesses {
     @Suite(.enabled(if: Python.has("tomllib"), "needs Python 3.11"))
     struct CommandOutputTests {
         private func run(_ name: String, under wrapper: [String], _ arguments: [String] = []) async throws {
-            let script = [Python.executable, Python.script("Commands/" + name), try Executable.vencejo()]
+            let script = [Python.executable, Python.runner, "Commands/" + name, try Executable.vencejo()]
             let result = try await Executable.run("/usr/bin/env", wrapper + script + arguments, within: 300)
             #expect(result.lines.last == "passed", "\(result.lines.suffix(60).joined(separator: "\n"))")
         }

@@ -20,7 +20,7 @@ extension RealProcesses {
     struct ChartTests {
         private func run(_ script: String, _ arguments: String...) async throws {
             let isolation = ["--net", "--pid", "--mount-proc", "--kill-child"]
-            let drill = [Python.executable, Python.script("Orchestrators/\(script)"), try Executable.vencejo()]
+            let drill = [Python.executable, Python.runner, "Orchestrators/\(script)", try Executable.vencejo()]
             let result = try await Executable.run("/usr/bin/unshare", isolation + drill + arguments, within: 1800)
             #expect(result.lines.last == "passed", "\(result.lines.suffix(80).joined(separator: "\n"))")
         }

@@ -17,7 +17,7 @@ extension RealProcesses {
         )
         func drill(_ name: String) async throws {
             let isolation = ["--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
-            let script = [Python.executable, Python.script("Containers/drills.py"), store, name]
+            let script = [Python.executable, Python.runner, "Containers/drills.py", store, name]
             let result = try await Executable.run("/usr/bin/unshare", isolation + script, within: 600)
             #expect(result.exit == .code(0), "\(result.lines.suffix(100).joined(separator: "\n"))")
         }

@@ -14,8 +14,8 @@ extension RealProcesses {
             }
 
         private func run(_ name: String, _ options: String...) async throws {
-            let script = "\(Checkout.root)/Tests/Python/Machines/\(name)"
-            let arguments = ["--net", "--mount", Python.executable, script, try Executable.vencejo()] + options
+            let script = [Python.executable, Python.runner, "Machines/\(name)", try Executable.vencejo()]
+            let arguments = ["--net", "--mount"] + script + options
             let result = try await Executable.run("/usr/bin/unshare", arguments, within: 900)
             #expect(result.lines.last == "passed", "\(result.lines.suffix(60).joined(separator: "\n"))")
         }

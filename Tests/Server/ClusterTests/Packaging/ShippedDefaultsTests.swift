@@ -17,7 +17,7 @@ extension RealProcesses {
     struct ShippedDefaultsTests {
         private func drill(_ files: String) async throws {
             let isolation = ["--net", "--pid", "--mount-proc", "--kill-child", Python.executable]
-            let drill = [Python.script("Orchestrators/defaults_drill.py"), try Executable.vencejo(), files]
+            let drill = [Python.runner, "Orchestrators/defaults_drill.py", try Executable.vencejo(), files]
             let arguments = isolation + drill + ["--tools", tools]
             let result = try await Executable.run("/usr/bin/unshare", arguments, within: 1800)
             #expect(result.lines.last == "passed", "\(result.lines.suffix(80).joined(separator: "\n"))")

@@ -113,7 +113,7 @@ extension RealProcesses {
         func rollingUpgrade(files: String) async throws {
             let result = try await Executable.run(
                 Python.executable,
-                [Python.script("Upgrades/changed_defaults.py"), try Executable.vencejo(), files],
+                [Python.runner, "Upgrades/changed_defaults.py", try Executable.vencejo(), files],
                 environment: Executable.environment(["VENCEJO_PREVIOUS": ReleaseTests.previous.joined(separator: ":")]),
                 within: 900
             )

@@ -10,7 +10,7 @@ extension RealProcesses {
     )
     struct WorkspaceTests {
         private func run(_ name: String) async throws {
-            let script = [Python.executable, Python.script("Manual/workspace.py"), try Executable.vencejo(), name]
+            let script = [Python.executable, Python.runner, "Manual/workspace.py", try Executable.vencejo(), name]
             let sdk = ProcessInfo.processInfo.environment.filter { $0.key == "VENCEJO_CENTRIFUGE_JS" }
             let result = try await Executable.run(
                 "/usr/bin/unshare",

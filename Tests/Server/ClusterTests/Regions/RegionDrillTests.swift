@@ -14,7 +14,7 @@ extension RealProcesses {
             ]
             let result = try await Executable.run(
                 Python.executable,
-                [Python.script("Regions/regions.py"), try Executable.vencejo()] + drills,
+                [Python.runner, "Regions/regions.py", try Executable.vencejo()] + drills,
                 environment: Executable.environment(variables),
                 within: 400
             )

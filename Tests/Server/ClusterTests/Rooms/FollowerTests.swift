@@ -28,7 +28,7 @@ private struct Follower {
         var followers: [Follower] = []
         for option in options {
             for format in ["json", "protobuf"] {
-                let arguments = [Python.script("Followers/follow.py"), url, room, option, format]
+                let arguments = [Python.runner, "Followers/follow.py", url, room, option, format]
                 followers.append(try Follower(option, Python.executable, arguments))
             }
             guard let node = installed("node"), let sdk = ProcessInfo.processInfo.environment["VENCEJO_CENTRIFUGE_JS"]
