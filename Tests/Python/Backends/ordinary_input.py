@@ -15,12 +15,12 @@ import jwt
 import requests
 from websockets.exceptions import ConnectionClosed
 
-from ..harness.nodes import API_KEY, SECRET, Starter, main
+from ..harness.cluster import API_KEY, SECRET, Cluster, main
 
 NAMESPACES = '[[namespace]]\nprefix = "chat"\npresence = true\n[[namespace]]\nprefix = "board"\nkeyed = true'
 
 
-class Node(Starter):
+class Caller(Cluster):
     def post(self, path, body, headers=None):
         data = body if isinstance(body, bytes) else json.dumps(body).encode()
         url = f"http://{self.host}:8000/api{path}"
@@ -230,4 +230,4 @@ def files(node):
 
 
 if __name__ == "__main__":
-    main({"calls": (calls, Node), "files": (files, Node)})
+    main({"calls": (calls, Caller), "files": (files, Caller)})

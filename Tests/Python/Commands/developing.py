@@ -18,8 +18,8 @@ import jwt
 from websockets.sync.client import connect
 
 from ..harness.checkout import ROOT
+from ..harness.cluster import PROGRAM, SkippedError, main
 from ..harness.manual import Page, blocks
-from ..harness.nodes import PROGRAM, SkippedError, main
 from ..harness.processes import listens
 from ..harness.waiting import until
 

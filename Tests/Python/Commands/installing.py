@@ -13,7 +13,7 @@ from socketserver import StreamRequestHandler
 
 from ..harness.processes import listens, spawn
 from ..harness.waiting import until
-from .stand_ins import SCRATCH, VENCEJO, Cluster, Down, Node, closed_port, member, report, run_all, serve
+from .stand_ins import SCRATCH, VENCEJO, Down, Node, Scene, closed_port, member, report, run_all, serve
 
 for kind in "net", "mnt":
     assert os.readlink(f"/proc/self/ns/{kind}") != os.readlink(f"/proc/{os.getppid()}/ns/{kind}"), __doc__
@@ -22,7 +22,7 @@ subprocess.run(cwd=SCRATCH.name, check=True, args=["sh", "-ec", """
     mount -t tmpfs -o size=64m,mode=755 tmpfs /var/run; chmod 755 .
     mkdir etc; cp /etc/passwd /etc/group /etc/ld.so.cache etc; mount --bind etc /etc
     echo hosts: files >/etc/nsswitch.conf; echo 127.0.1.1 alder >/etc/hosts"""])
-FILES = Cluster()
+FILES = Scene()
 for name in "ours", "theirs":
     FILES.run(f"init 10.0.0.1 10.0.0.2 --to {name} --config-dir . --data-dir /var/run/data", 0)
 OURS, THEIRS = FILES.directory / "ours", FILES.directory / "theirs"
@@ -83,7 +83,7 @@ def test_the_doctor_uses_what_a_running_node_knows():
     node = Node("n1", nodes=[*members, member("n3", "down"), member("n4")])
     seed = closed_port()
     settings = f'gossip.seeds = ["127.0.0.1:{seed}"]\nlog.min_free_disk = 0'
-    cluster = Cluster(node, Down("n2"), Down("n3"), settings=settings)
+    cluster = Scene(node, Down("n2"), Down("n3"), settings=settings)
     cluster.write("cluster.toml", (cluster.directory / "cluster.toml").read_text().replace('"data/', '"/var/run/'))
     expect(cluster.run("doctor --json", 1), f"""
         config production check: warning
@@ -105,7 +105,7 @@ def test_the_doctor_uses_what_a_running_node_knows():
 
 
 def test_the_doctor_judges_names_and_files_as_the_systemd_unit_would():
-    cluster = Cluster()
+    cluster = Scene()
     cluster.directory.chmod(0o755)
     cluster.write("cluster.toml", """cluster.secret = "a-secret-of-the-tests-only"
         node = [{id = "a", host = "birch", resp_port = 0, data_dir = "/var/run/a"},
@@ -124,7 +124,7 @@ def test_the_doctor_judges_names_and_files_as_the_systemd_unit_would():
     cluster.write("/etc/systemd/system/vencejo@a.service.d/user.conf", "User=nobody")
     (cluster.directory / "cluster.toml").chmod(0o600)
     expect(cluster.run("doctor --node a --json", 1), "config files: failed\ndisk data_dir: failed: cannot write to")
-    Cluster(Down("a")).run("doctor --json", 1, '…for a node started from this shell…"user":"root"}')
+    Scene(Down("a")).run("doctor --json", 1, '…for a node started from this shell…"user":"root"}')
 
 
 def redis(mode, role="master", **answers):
@@ -150,7 +150,7 @@ def test_the_doctor_compares_redis_servers_with_the_topology():
     def doctor(topology, ports, expected, login=""):
         first, *others = (f"127.0.0.1:{port}" for port in ports)
         settings = f'redis = {{url = "redis://{login}{first}", topology = "{topology}", servers = {others}}}'
-        output = Cluster(Down("n1"), settings=f'cluster.backplane = "redis"\n{settings}').run("doctor --json", 1)
+        output = Scene(Down("n1"), settings=f'cluster.backplane = "redis"\n{settings}').run("doctor --json", 1)
         expect(output, expected.format(*(f"127.0.0.1:{port}" for port in ports), closed=f"127.0.0.1:{closed}"))
 
     def shard(*masters, state="ok"):
@@ -176,7 +176,7 @@ def test_the_doctor_compares_redis_servers_with_the_topology():
         network redis.servers: warning: cannot connect to {5}""")
     doctor("single", [master], "redis {0}: failed: WRONGPASS\nnetwork redis.url: ok", login=":wrong@")
     doctor("single", [closed], "redis {0}: unchecked\nnetwork redis.url: failed")
-    cluster = Cluster(settings=f'cluster.backplane = "redis"\nredis.url = "redis://127.0.0.1:{master}"\n'
+    cluster = Scene(settings=f'cluster.backplane = "redis"\nredis.url = "redis://127.0.0.1:{master}"\n'
         'node = [{id = "n1", gateway_port = 8001, admin_port = 0, data_dir = "unused"}]')
     cluster.run("doctor", 0, "CHECK …Fixes:…failed: 0, …")
     cluster.run("doctor --strict", 1)
@@ -184,7 +184,7 @@ def test_the_doctor_compares_redis_servers_with_the_topology():
 
 def test_commands_verify_the_admin_port_of_another_machine():
     for host, status, printed in ("10.0.0.1", 0, "Cluster …"), ("10.0.0.2", 1, "n1 does not answer: …mismatch…"):
-        cluster = Cluster(Node("n1", address=(host, 0), tls=TLS), settings="""
+        cluster = Scene(Node("n1", address=(host, 0), tls=TLS), settings="""
             admin = {host = "0.0.0.0", tls = true, password = "for-commands-only"}
             tls = {certificates = ["unused"], keys = ["unused"]}""")
         cluster.run("status", status, printed, VENCEJO_NODE_HOST=host, SSL_CERT_FILE=f"{OURS}/ca/server-ca.crt")
@@ -201,7 +201,7 @@ def test_a_pod_leaves_only_while_the_api_server_says_that_it_is_surplus():
 
     pod = dict(KUBERNETES_SERVICE_HOST="10.0.0.1", KUBERNETES_SERVICE_PORT=str(serve(API, ("10.0.0.1", 0), TLS)))
     states = [report("my-set-2", nodes=[member("my-set-2", state)]) for state in ("up", "up", "up", "up", "leaving")]
-    cluster = Cluster(Node("my-set-2", {"/status": states, "/leave": {}, "/stay": {}}))
+    cluster = Scene(Node("my-set-2", {"/status": states, "/leave": {}, "/stay": {}}))
     for file, text in ("namespace", "ns\n"), ("token", "t\n"), ("ca.crt", (OURS / "ca/server-ca.crt").read_text()):
         cluster.write(f"/var/run/secrets/kubernetes.io/serviceaccount/{file}", text)
     answers = [(200, {}), (404, {}), (403, {})] + [(200, {"replicas": count}) for count in (2, 2, 3, 3)]

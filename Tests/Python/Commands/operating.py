@@ -10,7 +10,7 @@ import tarfile
 import time
 import tomllib
 
-from .stand_ins import Cluster, Down, Node, closed_port, member, partition, report, run_all
+from .stand_ins import Down, Node, Scene, closed_port, member, partition, report, run_all
 
 HEALTHY = dict(hasConflict=False, hasFullDisks=False, healthy=True, reason="", missingCopies=0)
 REDIS_MODE = dict(VENCEJO_CLUSTER_BACKPLANE="redis", VENCEJO_REDIS_URL=f"redis://127.0.0.1:{closed_port()}")
@@ -21,7 +21,7 @@ def event(time, kind="node"):
 
 
 def test_a_local_cluster_gives_up_on_a_node_that_never_starts():
-    cluster = Cluster(Down("n1"))
+    cluster = Scene(Down("n1"))
     cluster.release_ports()
     cluster.write("file")
     cluster.run("cluster --data file", 1, """
@@ -33,7 +33,7 @@ def test_a_local_cluster_gives_up_on_a_node_that_never_starts():
 
 
 def test_a_local_cluster_refuses_a_taken_port_before_it_deletes_or_starts_anything():
-    cluster = Cluster(Down("n1"), Node("n2"))
+    cluster = Scene(Down("n1"), Node("n2"))
     cluster.release_ports()
     cluster.write("data/n1/wal/0")
     cluster.write("data/n1/meta/0")
@@ -49,7 +49,7 @@ def test_bootstrap_asks_the_first_node_once_and_waits_for_all_replicas():
         return report("n1", clusterID="c", nodes=[member("n1"), member("n2")], partitions=partitions, health=HEALTHY)
 
     def cluster(answers):
-        return Cluster(Node("n1", answers), settings='gossip.discovery = "127.0.0.1"')
+        return Scene(Node("n1", answers), settings='gossip.discovery = "127.0.0.1"')
 
     cluster({"/status": [report("n1"), founded("n1"), founded("n1", "n2")], "/bootstrap": {}}).run(
         "bootstrap --nodes 2", 0, """
@@ -60,7 +60,7 @@ def test_bootstrap_asks_the_first_node_once_and_waits_for_all_replicas():
     refusing = cluster({"/bootstrap": [(503, "not yet"), (409, "never")]})
     refusing.run("bootstrap --nodes 1 --timeout 0s", 1, "vencejo: still waiting after 0s: not yet")
     refusing.run("bootstrap --nodes 1", 1, "vencejo: n1: never")
-    Cluster(Node("n1")).run("bootstrap --nodes 1", 78, sent="")
+    Scene(Node("n1")).run("bootstrap --nodes 1", 78, sent="")
 
 
 def test_status_shows_every_figure_and_trouble():
@@ -76,7 +76,7 @@ def test_status_shows_every_figure_and_trouble():
         connections=4, publishesAccepted=5, messagesSent=6, logBytes=1536, degraded=True, clusterID="c",
         disk=dict(path="d", freeBytes=2048, totalBytes=4096),
         health=HEALTHY | dict(healthy=False, reason="bad", missingCopies=1), **both)
-    Cluster(first, second, Down("n3"), Down("n4")).run("status --events", 1, """
+    Scene(first, second, Down("n3"), Down("n4")).run("status --events", 1, """
         Cluster vencejo, …: 3 of 4 partitions have an owner, placement version 7, control leader n1, id c
 
         NODE  STATE      OWNS  REPLICAS  CONNECTIONS  PUBLISHES  MESSAGES      LOG  ZONE  GATEWAY…DISK FREE
@@ -113,12 +113,12 @@ def test_status_begins_with_the_worst_cause_and_fails_only_if_clients_are_not_se
 
     first = Node("n1", causes=causes(info="old news", warning="n1 has a doubt"), warnings=["a doubt"])
     second = Node("n2", causes=causes(info="old news", critical="n2 is stuck"))
-    output = Cluster(first, second).run("status", 1, "…failing…\n\nn2 is stuck\n\nn1 has a doubt\n\nold news")
+    output = Scene(first, second).run("status", 1, "…failing…\n\nn2 is stuck\n\nn1 has a doubt\n\nold news")
     assert output.count("old news") == 1, output
-    Cluster(first).run("status --strict", 0)
+    Scene(first).run("status --strict", 0)
     alarm = dict(name="A", severity="info", text="t", labels={}, since=1000, command="df", runbook="book")
     for line, status in ("status", 0), ("status --strict", 1), ("status --strict --json", 1):
-        Cluster(Node("n1", conditions=[alarm])).run(line, status)
+        Scene(Node("n1", conditions=[alarm])).run(line, status)
 
 
 def test_status_succeeds_only_if_a_node_can_safely_be_stopped():
@@ -128,15 +128,15 @@ def test_status_succeeds_only_if_a_node_can_safely_be_stopped():
         (1, dict(health=HEALTHY | dict(hasFullDisks=True))), (1, dict(region=region("fenced"))),
         (1, dict(health=HEALTHY | dict(healthy=False), mode="redis")),
     ]:
-        Cluster(Node("n1", clusterID="c"), Node("n2", **fields)).run("status", status, "Cluster …")
-    Cluster(Node("n1", {"/status": (503, "n1 is waiting for n2")}), Node("n2", {"/status": (401, "who?")})).run(
+        Scene(Node("n1", clusterID="c"), Node("n2", **fields)).run("status", status, "Cluster …")
+    Scene(Node("n1", {"/status": (503, "n1 is waiting for n2")}), Node("n2", {"/status": (401, "who?")})).run(
         "status", 1, "n1 is waiting for n2 (n1-admin)\nn2 does not answer: who? (n2-admin)")
 
 
 def test_the_newest_member_list_counts_and_requests_are_forwarded():
     stale = Node("n1", {"/nodes/b/undrain": [(502, "no link"), (504, "late")]}, nodes=[member("gone")])
     members = [member(name) for name in ("n2", "b", "a", "n1")]
-    cluster = Cluster(stale, Node("n2", {"/nodes/b/undrain": {}}, nodes=members, placementEpoch=1))
+    cluster = Scene(stale, Node("n2", {"/nodes/b/undrain": {}}, nodes=members, placementEpoch=1))
     cluster.run("undrain gone", 64, 'vencejo: "gone" is not a node of this cluster, which has n1, n2, a, b')
     cluster.run("undrain b", 0, "b is back in service", "n1 POST /nodes/b/undrain\nn2 POST /nodes/b/undrain")
     cluster.run("undrain b", 1, "vencejo: b is unreachable: late", "n1 POST /nodes/b/undrain")
@@ -144,23 +144,23 @@ def test_the_newest_member_list_counts_and_requests_are_forwarded():
     stale.name, stale.answers["/undrain"] = "n9", {}
     cluster.run("undrain n1", 1, "vencejo: n1 is unreachable: n1-admin is not n1 any more")
     starting = Node("n1", ready=False, nodes=[member("gone")], placementEpoch=9)
-    Cluster(starting, Node("n2", nodes=[member("n1"), member("n2")])).run("undrain gone", 64, "…which has n1, n2")
+    Scene(starting, Node("n2", nodes=[member("n1"), member("n2")])).run("undrain gone", 64, "…which has n1, n2")
 
 
 def test_a_command_goes_to_the_next_node_unless_it_was_refused():
     first, second = Node("n1", {"/forget": [(503, "busy"), (409, "it is up")]}), Node("n2", {"/forget": {}})
-    cluster = Cluster(first, second, settings='admin.password = "for-commands-only"')
+    cluster = Scene(first, second, settings='admin.password = "for-commands-only"')
     cluster.run("forget x", 0, sent="n1 POST /forget?node=x\nn2 POST /forget?node=x")
     cluster.run("forget x", 1, "vencejo: it is up", "n1 POST /forget?node=x")
     assert first.login == "Bearer for-commands-only"
     for command in "forget x", "rooms":
-        Cluster(Down("n1")).run(command, 1, "…connection refused (n1-admin)\nIs the cluster running? Try: …")
+        Scene(Down("n1")).run(command, 1, "…connection refused (n1-admin)\nIs the cluster running? Try: …")
 
 
 def test_changes_are_sent_as_typed():
     plan = {"moves": [{"partition": 3, "from": ["a", "b"], "to": ["c", "d"]}]}
     paths = ["/move", "/revoke", "/stay", "/weight", "/follow", "/detach", "/activate"]
-    cluster = Cluster(Node("n1", dict.fromkeys(paths, {}) | {"/rebalance": plan}))
+    cluster = Scene(Node("n1", dict.fromkeys(paths, {}) | {"/rebalance": plan}))
     for line, target in [
         ("move 3 n2", "move?partition=3&node=n2"), ("leave n2 --cancel", "stay?node=n2"),
         ("weight n2 5", "weight?node=n2&weight=5"), ("revoke é&1", "revoke?user=%c3%a9%261&for=forever"),
@@ -188,27 +188,27 @@ def test_drain_fails_unless_everything_has_moved():
         ([report("n1")], 1, "…undrained in the meantime"), ([(500, "oops")], 1, "…stopped responding: oops"),
     ]:
         node = Node("n1", {"/drain": {}, "/status": [report("n1"), *reports]})
-        Cluster(node).run("drain n1 --budget 9s", status, printed, "n1 POST /drain?budget=9s")
+        Scene(node).run("drain n1 --budget 9s", status, printed, "n1 POST /drain?budget=9s")
     nodes = [member("n1"), member("n2"), member("n3"), member("n4") | dict(state="down")]
     safe = [partition("n2", ["n1", "n2", "n3"]), partition("n2", ["n2"])]
     lost = [partition("n1", ["n1"], "leader"), partition("n2", ["n1", "n2"]), partition("n2", ["n1", "n2", "n4"])]
     warned = "…stopping n1 makes 3 of the …\n…1 leaderships left"
     for partitions, printed in (safe, "n1 is empty…"), (safe + lost, warned):
         status = drain() | dict(nodes=nodes, partitions=partitions)
-        Cluster(Node("n1", {"/drain": {}, "/status": status})).run("drain n1", 0, printed)
+        Scene(Node("n1", {"/drain": {}, "/status": status})).run("drain n1", 0, printed)
     ends = [Node(name, health=HEALTHY | dict(hasDetour=True)) for name in ("n2", "n3")]
     node = Node("n1", {"/drain": {}, "/status": drain() | dict(health=HEALTHY | dict(hasDetour=True))})
-    Cluster(node, ends[0]).run("drain n1", 0, "n1 is empty…")
+    Scene(node, ends[0]).run("drain n1", 0, "n1 is empty…")
     node.answers |= {f"/nodes/{end.name}/status": end.answers["/status"] for end in ends}
     # The command waits only a second for the other nodes.
-    cluster, warning = Cluster(node, *ends), "vencejo: warning: stopping n1 may cut a link: n2, n3 route"
+    cluster, warning = Scene(node, *ends), "vencejo: warning: stopping n1 may cut a link: n2, n3 route"
     assert any(cluster.run("drain n1", 0).startswith(warning) for _ in range(20))
 
 
 def test_health_asks_the_named_node_without_a_password():
     node = Node("n1", {"/health/ready": (503, "no"), "/health/live": "yes"})
     passwords = 'admin = {password = "for-commands-only", read_password = "for-the-readers-only"}'
-    cluster = Cluster(node, Down("n2"), settings=passwords)
+    cluster = Scene(node, Down("n2"), settings=passwords)
     cluster.run("health live", 0, '"yes"', VENCEJO_NODE="n1")
     cluster.run("health --node n1", 1, '{"error": "no"}')
     assert node.login is None
@@ -225,7 +225,7 @@ def test_hot_ranks_the_partitions_of_all_nodes():
 
     keys = load(2, 30, isKeys=True, hot=True, keys=[dict(name="k", rate=9)])
     first = Node("n1", load=dict(partitions=[load(0, 10), load(1, 20)], imbalance=0.5))
-    Cluster(first, Node("n2", load=dict(partitions=[keys]))).run("hot --top 2", 0, """
+    Scene(first, Node("n2", load=dict(partitions=[keys]))).run("hot --top 2", 0, """
         PARTITION  OWNER       OPERATIONS/S  BYTES/S  OF ITS NODE  ROOMS OR KEYS
         2 (keys)   n2     HOT            30  2.0 KiB         13 %  k 9/s
         1          n1                    20  2.0 KiB         13 %
@@ -238,7 +238,7 @@ def test_lists_say_what_they_leave_out():
     rooms = dict(rooms=[room | dict(rate=4, byte_rate=5, subscribers=6)], total=2, partitions=[0])
     row = dict(kind="user", name="ann", used=2, limit=3, roleLimits=dict(staff=9))
     first = Node("n1", {"/rooms": rooms, "/quotas": dict(quotas=[row], uncounted=["n2"], refused={})})
-    cluster = Cluster(first, Node("n2"))
+    cluster = Scene(first, Node("n2"))
     cluster.run("rooms --limit 1 --sort rate --match a*", 1, """
         ROOM  SIZE  MESSAGES  TABLE  SCHEDULED  PUBLISHES/S  BYTES/S  SUBSCRIBERS  PARTITION  OWNER
         a      2 B         1    3 B          -            4      5 B            6          0  n1
@@ -261,7 +261,7 @@ def test_clients_are_paged_and_disconnected():
         return dict(result=dict(connections={id: one}, **fields))
 
     pages = [page("x", 150, "ann", "abcde", total=2, cursor="x"), page("y", 3000, "", "abcd", total=1)]
-    cluster = Cluster(Node("n1", {"/clients": pages, "/disconnect": dict(result=dict(num_clients=2, unreached=["b"]))}))
+    cluster = Scene(Node("n1", {"/clients": pages, "/disconnect": dict(result=dict(num_clients=2, unreached=["b"]))}))
     cluster.run("clients --all", 0, """
         CLIENT  NODE  USER  ADDRESS  AGE  LAG  ROOMS
         x       n1    ann   ip        2h    7  a b c d and 1 more
@@ -280,23 +280,23 @@ def test_clients_are_paged_and_disconnected():
 def test_events_of_old_and_new_nodes_are_merged():
     new = Node("n1", {"/events": dict(events=[event(2000), event(4000)])})
     old = Node("n2", events=[event(3000), event(5000, "disk")])
-    Cluster(new, old, Down("n3")).run("events --last 2 --kind node --since 1970-01-01T00:00:01Z", 0, """
+    Scene(new, old, Down("n3")).run("events --last 2 --kind node --since 1970-01-01T00:00:01Z", 0, """
         1970-01-01T00:00:03.000  n2  node  at 3000
         1970-01-01T00:00:04.000  n1  node  at 4000
         vencejo: events of n3 are missing: …""", "n1 GET /events?kind=node&since=1000&limit=10000\n…")
-    twins = Cluster(Node("n1", events=[event(1000)]), Node("n2", events=[event(1000)]))
+    twins = Scene(Node("n1", events=[event(1000)]), Node("n2", events=[event(1000)]))
     twins.run("events", 0, "1970-01-01T00:00:01.000  n1,n2  node  at 1000")
     twins.run("events --ungrouped", 0, "…  n1  node  at 1000\n…  n2  node  at 1000")
     twins.run("events --json --last 1", 0, '{"time":1000,"node":"n2","kind":"node","text":"at 1000"}')
-    Cluster(Down("n1")).run("events", 1, "…vencejo: no node answers")
-    Cluster(new).run("events --since 1h", 0)
+    Scene(Down("n1")).run("events", 1, "…vencejo: no node answers")
+    Scene(new).run("events --since 1h", 0)
     assert abs(time.time() - 3600 - int(new.requests[0].split("since=")[1].split("&")[0]) / 1000) < 600
 
 
 def test_a_pipe_finds_each_event_of_a_grouped_line():
     owners = [dict(time=1000 + number, kind="owner", text=f"n1 owns p{number}") for number in range(3)]
     line = "1970-01-01T00:00:01.000  n1  owner  n1 owns p0-p2  [n1 owns p0; n1 owns p1; n1 owns p2]"
-    Cluster(Node("n1", events=owners)).run("events", 0, line)
+    Scene(Node("n1", events=owners)).run("events", 0, line)
 
 
 def test_a_trace_reports_its_holes():
@@ -305,19 +305,19 @@ def test_a_trace_reports_its_holes():
 
     stored = dict(time=1, node="n1", step="committed", problem=False, message_id="m", room="r", user="u", detail="d")
     sent = stored | dict(time=2, step="sent", correlation_id="c", via="ws", detail="\n")
-    Cluster(Node("n1", {"/trace": [page(sent, stored, skipped=1, started=True), page()]})).run(
+    Scene(Node("n1", {"/trace": [page(sent, stored, skipped=1, started=True), page()]})).run(
         "trace --user u --problems --for 1ms", 0, """
         vencejo: n1 skipped 1 records: narrow the trace
         Tracing on n1 for 1ms. Press Ctrl-C to stop.
         00:00:00.001  n1  -             committed     r  [u]  d  id m
         00:00:00.002  n1  c             sent          r  [u ws]  ?""", "…&user=u&problems=true&log=false&stop=true")
-    Cluster(Node("n1", {"/trace": (429, "too many")})).run("trace", 1, "vencejo: n1 is not traced: too many")
-    Cluster(Node("n1", {"/trace": page(started=True)})).run("trace --for 2s", 1, "…n1 is traced again")
+    Scene(Node("n1", {"/trace": (429, "too many")})).run("trace", 1, "vencejo: n1 is not traced: too many")
+    Scene(Node("n1", {"/trace": page(started=True)})).run("trace --for 2s", 1, "…n1 is traced again")
 
 
 def test_a_bundle_is_private_and_lists_what_is_missing():
     answers = {"/health/ready": (503, "no"), "/metrics": (503, "busy"), "/settings": "https://hook.example/token"}
-    cluster = Cluster(Node("n1", answers), Down("n2"))
+    cluster = Scene(Node("n1", answers), Down("n2"))
     cluster.run("bundle -o b.tar", 1, "Wrote b.tar …n1/metrics.txt is missing: busy…n2 is missing: connection ref…")
     cluster.run("bundle -o b.tar", 1, "vencejo: cannot create b.tar: File exists…")
     path = cluster.directory / "b.tar"
@@ -331,7 +331,7 @@ def test_a_bundle_is_private_and_lists_what_is_missing():
 
 def test_a_gossip_key_changes_only_if_no_node_is_cut_off():
     rings = dict(n1=["a"], n2=["b", "a"])
-    cluster = Cluster(*(Node(name, {"/gossip/keys": dict(node=name, keys=keys)}) for name, keys in rings.items()))
+    cluster = Scene(*(Node(name, {"/gossip/keys": dict(node=name, keys=keys)}) for name, keys in rings.items()))
     unchanged = "n1 GET /gossip/keys\nn2 GET /gossip/keys"
     cluster.run("gossip-keys use B", 1, "n1 has no key b: install it there first\nNothing was changed…", unchanged)
     cluster.run("gossip-keys remove A", 1, "n1 encrypts with a: use another key first\nNothing was changed…", unchanged)
@@ -345,7 +345,7 @@ def test_a_takeover_succeeds_only_when_the_cluster_has_the_rooms():
         return dict(state=name, rooms=1, consumers=2, messages=3, **fields)
 
     answers = [{}, state("copying"), state("done", pauseMilliseconds=4), {}, state("redis", failure="why")]
-    cluster = Cluster(Node("n1", mode="redis"), Node("n2", {"/takeover": answers}))
+    cluster = Scene(Node("n1", mode="redis"), Node("n2", {"/takeover": answers}))
     cluster.run("takeover finish", 0, "…1 rooms with 2 named consumers, 3 messages copied.… for 4 ms.", "n2 POST …")
     cluster.run("takeover finish", 1, "vencejo: the rooms are still in Redis: why")
     cluster.run("takeover begin --node n1", 1, "…set backplane = …", **REDIS_MODE)
@@ -360,7 +360,7 @@ def region(role="standby", progress=(), **fields):
 
 def standby(*regions):
     reports = [report("n1", partitions=[partition("n1")] * 2, region=one) for one in regions]
-    return Cluster(Node("n1", {"/status": reports, "/promote": {}}))
+    return Scene(Node("n1", {"/status": reports, "/promote": {}}))
 
 
 def test_a_standby_is_current_only_if_nothing_is_missing():
@@ -401,7 +401,7 @@ def erasing(answers=(), replica=(), **fields):
     replicas = [dict(partition=n, isOwner=True, applied=0, purged=0) | dict(replica) for n in (0, 1)]
     empty = dict.fromkeys(["keyReplicas", "formerLogs", "leftovers", "diverged", "unreadable"], [])
     status = dict(empty, time=1, partitions=2, replicas=replicas, keyPartitions=0, hasCheckpoints=False, **fields)
-    return Cluster(Node("n1", {f"/erasure/{name}": body for name, body in dict(answers, status=status).items()}))
+    return Scene(Node("n1", {f"/erasure/{name}": body for name, body in dict(answers, status=status).items()}))
 
 
 def test_erase_counts_each_message_once_and_retries_only_an_unavailable_owner():
@@ -429,20 +429,20 @@ def test_an_erasure_is_complete_only_if_everything_was_checked():
     paired.run(line, 1, "…not available in Redis mode", **REDIS_MODE)
     erasing(replica=dict(applied=1, purged=1)).run(line, 1, "Not complete:…dead letters were not searched…")
     erasing(replica=dict(completeUntil=1)).run(line, 0, "Complete:…searches them on the primary")
-    Cluster(Node("n1")).run(line, 1, "vencejo: no node answers: n1: unknown")
+    Scene(Node("n1")).run(line, 1, "vencejo: no node answers: n1: unknown")
 
 
 def test_a_backup_asks_the_next_node_unless_it_was_refused_and_records_its_failure():
     first = Node("n1", {"/backup/cut": [(503, "busy"), (409, "no")], "/backup/report": {}}, clusterID="c")
-    cluster = Cluster(first, Node("n2", {"/backup/cut": (503, "x" * 500)}, clusterID="c"))
+    cluster = Scene(first, Node("n2", {"/backup/cut": (503, "x" * 500)}, clusterID="c"))
     sent = "…n1 POST /backup/report?outcome=failure&…%20" + "x" * (400 - len("n1: busy; n2: ")) + "\nn2…"
     cluster.run("backup --to a.backup", 1, "…no backup: n1: busy; n2: x…", sent)
     cluster.run("backup --to a.backup", 1, "…no backup: n1: no")
-    Cluster(Node("n1")).run("backup --to a.backup", 1, "…no node knows its cluster's id…", "")
+    Scene(Node("n1")).run("backup --to a.backup", 1, "…no node knows its cluster's id…", "")
 
 
 def test_s3_is_asked_again_only_while_that_may_help():
-    cluster = Cluster(store := Node("s3", {"/b": "<IsTruncated>true</IsTruncated></ListBucketResult>"}))
+    cluster = Scene(store := Node("s3", {"/b": "<IsTruncated>true</IsTruncated></ListBucketResult>"}))
     aws = dict(AWS_ENDPOINT_URL_S3=f"http://127.0.0.1:{store.port}", AWS_MAX_ATTEMPTS="2", no_proxy="127.0.0.1")
     aws |= dict(AWS_ACCESS_KEY_ID="a", AWS_SECRET_ACCESS_KEY="b", AWS_PROFILE="default", HOME=str(cluster.directory))
     for status, code, attempts in (503, "SlowDown", 2), (403, "AccessDenied", 1), (400, "ExpiredToken", 4):
@@ -452,7 +452,7 @@ def test_s3_is_asked_again_only_while_that_may_help():
 
 
 def test_tokens_have_all_claims_and_explain_judges_them():
-    cluster = Cluster(Down("n1"), settings="""
+    cluster = Scene(Down("n1"), settings="""
         auth = {token_audience = "app", token_issuer = "us", token_roles = "groups"}
         namespace = [{prefix = "", class = "guaranteed", publish_roles = ["staff"]}]""")
     secret = dict(VENCEJO_AUTH_TOKEN_SECRET="0123456789abcdef" * 2, VENCEJO_AUTH_API_KEY="k" * 32)
@@ -471,7 +471,7 @@ def test_tokens_have_all_claims_and_explain_judges_them():
 
 
 def test_commands_refuse_what_they_cannot_use():
-    cluster = Cluster(Down("n1"), Down("n2"))
+    cluster = Scene(Down("n1"), Down("n2"))
     cluster.release_ports()
     cluster.write("d/n2/wal/precious")
     cluster.write("audit", '{"previous":"abc"}\n')
@@ -496,12 +496,12 @@ def test_commands_refuse_what_they_cannot_use():
         cluster.run(line, status, printed)
     cluster.run("config check --config a", 78, "a: …", VENCEJO_CONFIG="cluster.toml")
     cluster.run("config check", 78, "b: …name the file with --config.", VENCEJO_CONFIG="b")
-    Cluster(Down("n1")).run("recover --lost n2", 1, "…only a cluster has a …", VENCEJO_CLUSTER_MODE="standalone")
+    Scene(Down("n1")).run("recover --lost n2", 1, "…only a cluster has a …", VENCEJO_CLUSTER_MODE="standalone")
     assert [path.name for path in (cluster.directory / "d").rglob("*")] == ["n2", "wal", "precious"]
 
 
 def test_init_uses_every_option_and_renews_only_certificates():
-    cluster = Cluster()
+    cluster = Scene()
     options = "--name ours --origin https://a.example --proxy 192.0.2.9 --config-dir /c --data-dir /d"
     cluster.run(f"init a.example b.example --to out --server-name c.example {options}", 0, "…expire in 730 days.…")
 

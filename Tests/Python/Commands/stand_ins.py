@@ -83,7 +83,7 @@ class Down:
         self.name, self.requests, self.port = name, [], closed_port()
 
 
-class Cluster:
+class Scene:
     """A directory with a cluster.toml for these nodes, in which commands run."""
 
     def __init__(self, *nodes, settings=""):

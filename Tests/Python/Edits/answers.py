@@ -21,7 +21,7 @@ from typing import Any
 
 import centrifuge
 
-from ..harness.nodes import API_KEY, Starter
+from ..harness.cluster import API_KEY, Cluster
 
 ANSWERS, APPENDS, KILLS = map(int, sys.argv[2:])
 PORTS = [8000, 8010, 8020]
@@ -146,7 +146,7 @@ async def follow(answer: Answer, kind: str) -> None:
             return
 
 
-async def follow_in_javascript(cluster: Starter, answers: list[Answer], sdk: str) -> None:
+async def follow_in_javascript(cluster: Cluster, answers: list[Answer], sdk: str) -> None:
     urls = [f"ws://{cluster.host}:{port}/connection/websocket" for port in PORTS]
     plan = {"urls": urls, "events": APPENDS // KILLS, "texts": {answer.room: answer.text for answer in answers}}
     (cluster.folder / "plan.json").write_text(json.dumps(plan))
@@ -157,7 +157,7 @@ async def follow_in_javascript(cluster: Starter, answers: list[Answer], sdk: str
     assert process.returncode == 0, f"exit {process.returncode}\n" + (cluster.folder / "log").read_text()[-3000:]
 
 
-async def write(cluster: Starter, answers: list[Answer]) -> None:
+async def write(cluster: Cluster, answers: list[Answer]) -> None:
     """In each round, a node is killed halfway, and returns at the end."""
     await asyncio.gather(*(answer.call("publish", data="", idempotency_key="start") for answer in answers))
     first = random.randrange(3)
@@ -178,7 +178,7 @@ async def write(cluster: Starter, answers: list[Answer]) -> None:
         answer.hang_up()
 
 
-async def main(cluster: Starter) -> None:
+async def main(cluster: Cluster) -> None:
     sdk = shutil.which("node") and os.environ.get("VENCEJO_CENTRIFUGE_JS")
     kinds = ["json", "sse", "protobuf", "js" if sdk else "sse"]
     answers = [Answer(cluster.host, number) for number in range(ANSWERS)]
@@ -191,10 +191,10 @@ async def main(cluster: Starter) -> None:
 
 logging.getLogger("centrifuge").setLevel(logging.CRITICAL)
 began = time.monotonic()
-with Starter() as starter:
-    starter.serve(NAMESPACE, nodes=3, auth_api_key=API_KEY, cluster_partitions=4)
+with Cluster() as cluster:
+    cluster.serve(NAMESPACE, nodes=3, auth_api_key=API_KEY, cluster_partitions=4)
     try:
-        asyncio.run(main(starter))
+        asyncio.run(main(cluster))
     finally:
         print(f"{time.monotonic() - began:.1f} s:", ", ".join(f"{n} {what}" for what, n in sorted(seen.items())))
 print("passed")

@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from ..harness.nodes import API_KEY, Starter
+from ..harness.cluster import API_KEY, Cluster
 
 ROUNDS = int(sys.argv[2]) if sys.argv[2:] else 5
 PIECE, APPENDS, READS = "word ", 2000, 500
@@ -63,7 +63,7 @@ def compare(name: str, base: Callable[[], None], other: Callable[[], None], goal
     )
 
 
-with Starter() as node:
+with Cluster() as node:
     # A node that polls would count its waiting as work.
     node.serve(NAMESPACE, auth_api_key=API_KEY, cluster_busy_polling="false")
     link = http.client.HTTPConnection(node.host, 8000, timeout=60)

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import redis
 
-from ..harness.nodes import API_KEY, SECRET, Starter, main
+from ..harness.cluster import API_KEY, SECRET, Cluster, main
 from ..harness.processes import halt
 from ..harness.waiting import until
 
@@ -24,102 +24,102 @@ PLAIN = '[[namespace]]\nprefix = "chat:"\nanonymous_subscribe = true\n'
 EDITABLE = PLAIN + "editable = true\n"
 
 
-def api(starter, method, **parameters):
-    answer = starter.call_api(method, **parameters)
+def api(cluster, method, **parameters):
+    answer = cluster.call_api(method, **parameters)
     assert "error" not in answer, answer
     return answer.get("result", answer)
 
 
-def serve(starter, *tables, **settings):
+def serve(cluster, *tables, **settings):
     sizes = {"limits_max_size": "1MiB", "limits_write_limit": "2MiB", "limits_http_body": "2MiB"}
-    starter.serve(*tables, auth_api_key=API_KEY, admin_password=SECRET, cluster_partitions=1, **sizes, **settings)
+    cluster.serve(*tables, auth_api_key=API_KEY, admin_password=SECRET, cluster_partitions=1, **sizes, **settings)
 
 
-def restart(starter):
-    halt(starter.nodes[0], signal.SIGTERM)
-    starter.restart_node(0)
+def restart(cluster):
+    halt(cluster.nodes[0], signal.SIGTERM)
+    cluster.restart_node(0)
 
 
-def folded(starter, room):
-    page = api(starter, "history", channel=room, limit=-1, folded=True).get("publications", [])
+def folded(cluster, room):
+    page = api(cluster, "history", channel=room, limit=-1, folded=True).get("publications", [])
     return [one.get("data") for one in page]
 
 
-def folded_memory(starter):
-    metrics = starter.await_url("http://localhost:9000/metrics", starter.nodes[0]).decode()
+def folded_memory(cluster):
+    metrics = cluster.await_url("http://localhost:9000/metrics", cluster.nodes[0]).decode()
     return float(re.search(r'holder="folded_messages"} (\S+)', metrics)[1])
 
 
-def spilled(starter):
+def spilled(cluster):
     """A quiet room keeps its messages beside a busy one, through a restart, an erasure and a restore of the room."""
-    serve(starter, EDITABLE + "retention = { count = 3 }", log_folded_cache_size="64KiB")
+    serve(cluster, EDITABLE + "retention = { count = 3 }", log_folded_cache_size="64KiB")
     for text in "secret", "b", "c":
-        api(starter, "publish", channel="chat:quiet", data=text)
+        api(cluster, "publish", channel="chat:quiet", data=text)
     for piece in "12345":
-        api(starter, "message_append", channel="chat:quiet", offset=2, data=piece)
+        api(cluster, "message_append", channel="chat:quiet", offset=2, data=piece)
     for number in range(20):
-        api(starter, "publish", channel=f"chat:busy{number}", data="x" * 100_000)
-    until(lambda: 0 < folded_memory(starter) < 80_000, "the memory to be freed")
-    restart(starter)
-    assert folded(starter, "chat:quiet") == ["secret", "b12345", "c"]
-    api(starter, "message_append", channel="chat:quiet", offset=3, data="6")
-    starter.run("vencejo", "erase", "--room", "chat:quiet", "--offset", "1")
-    assert folded(starter, "chat:quiet") == [None, "b12345", "c6"]
-    api(starter, "publish", channel="chat:busy0", data="x" * 100_000)
-    until(lambda: folded_memory(starter) < 80_000, "the memory to be freed")
-    starter.run("vencejo", "backup", "--to", "all.backup")
-    api(starter, "history_remove", channel="chat:quiet")
-    starter.run("vencejo", "restore", "all.backup", "--rooms", "chat:quiet")
-    assert folded(starter, "chat:quiet") == ["b12345", "c6"]
+        api(cluster, "publish", channel=f"chat:busy{number}", data="x" * 100_000)
+    until(lambda: 0 < folded_memory(cluster) < 80_000, "the memory to be freed")
+    restart(cluster)
+    assert folded(cluster, "chat:quiet") == ["secret", "b12345", "c"]
+    api(cluster, "message_append", channel="chat:quiet", offset=3, data="6")
+    cluster.run("vencejo", "erase", "--room", "chat:quiet", "--offset", "1")
+    assert folded(cluster, "chat:quiet") == [None, "b12345", "c6"]
+    api(cluster, "publish", channel="chat:busy0", data="x" * 100_000)
+    until(lambda: folded_memory(cluster) < 80_000, "the memory to be freed")
+    cluster.run("vencejo", "backup", "--to", "all.backup")
+    api(cluster, "history_remove", channel="chat:quiet")
+    cluster.run("vencejo", "restore", "all.backup", "--rooms", "chat:quiet")
+    assert folded(cluster, "chat:quiet") == ["b12345", "c6"]
 
 
-def earlier(starter):
+def earlier(cluster):
     """A reload makes a room editable with the messages that it has. One that imitates a change stays a message."""
-    serve(starter, PLAIN)
+    serve(cluster, PLAIN)
     for number in range(5):
-        api(starter, "publish", channel="chat:1", data=str(number))
-    api(starter, "publish", channel="chat:1", data="5", tags={"vencejo.change": "remove", "vencejo.message": "1"})
-    starter.configure(EDITABLE)
-    starter.run("vencejo", "reload")
-    api(starter, "message_append", channel="chat:1", offset=1, data="!")
-    assert folded(starter, "chat:1") == ["0!", "1", "2", "3", "4", "5"]
-    (imitation,) = api(starter, "history", channel="chat:1", offset=6)["publications"]
+        api(cluster, "publish", channel="chat:1", data=str(number))
+    api(cluster, "publish", channel="chat:1", data="5", tags={"vencejo.change": "remove", "vencejo.message": "1"})
+    cluster.configure(EDITABLE)
+    cluster.run("vencejo", "reload")
+    api(cluster, "message_append", channel="chat:1", offset=1, data="!")
+    assert folded(cluster, "chat:1") == ["0!", "1", "2", "3", "4", "5"]
+    (imitation,) = api(cluster, "history", channel="chat:1", offset=6)["publications"]
     assert imitation["change"] == {"kind": "folded", "message": 6, "version": 6}
 
 
-def filtered(starter):
+def filtered(cluster):
     """A subscriber gets the changes to its own messages, and gets one whole that begins to match."""
-    serve(starter, EDITABLE)
+    serve(cluster, EDITABLE)
     for thread in "ab":
-        api(starter, "publish", channel="chat:1", data=thread, tags={"thread": thread})
+        api(cluster, "publish", channel="chat:1", data=thread, tags={"thread": thread})
     query = urllib.parse.urlencode({"tf": json.dumps({"key": "thread", "cmp": "eq", "val": "a"})})
-    url = starter.localize(f"http://localhost:8000/sse?room=chat:1&folded=true&filter_changes=true&{query}")
-    stream = starter.enter_context(urllib.request.urlopen(url, timeout=30))
+    url = cluster.localize(f"http://localhost:8000/sse?room=chat:1&folded=true&filter_changes=true&{query}")
+    stream = cluster.enter_context(urllib.request.urlopen(url, timeout=30))
     events = (json.loads(line[6:]) for line in stream if line.startswith(b"data: "))
     texts = (event["data"] for event in events if "data" in event)
     assert next(texts) == "a"
     for offset, piece, tags in (2, "1", {}), (1, "2", {}), (2, "3", {"new_tags": {"thread": "a"}}):
-        api(starter, "message_append", channel="chat:1", offset=offset, data=piece, **tags)
+        api(cluster, "message_append", channel="chat:1", offset=offset, data=piece, **tags)
     assert [next(texts), next(texts)] == ["2", "b13"]
-    api(starter, "message_append", channel="chat:1", offset=2, data="4")
+    api(cluster, "message_append", channel="chat:1", offset=2, data="4")
     assert next(texts) == "4"
 
 
-def appended_bytes(starter):
+def appended_bytes(cluster):
     """Bytes continue a message that began empty, or as valid JSON."""
-    serve(starter, EDITABLE)
+    serve(cluster, EDITABLE)
     for offset, first in enumerate([{"data": ""}, {"b64data": "MQ=="}]):
-        message = api(starter, "publish", channel="chat:1", **first)["offset"]
+        message = api(cluster, "publish", channel="chat:1", **first)["offset"]
         for byte in "é".encode():
             piece = base64.b64encode(bytes([byte])).decode()
-            api(starter, "message_append", channel="chat:1", offset=message, b64data=piece)
-        assert folded(starter, "chat:1") == ["é", "1é"][: offset + 1]
+            api(cluster, "message_append", channel="chat:1", offset=message, b64data=piece)
+        assert folded(cluster, "chat:1") == ["é", "1é"][: offset + 1]
 
 
-def live_bytes(starter):
+def live_bytes(cluster):
     """An SDK that uses JSON can join the bytes of a message, however it began."""
-    serve(starter, EDITABLE)
-    link = starter.websocket()
+    serve(cluster, EDITABLE)
+    link = cluster.websocket()
     link.send('{"id":1,"connect":{}}\n{"id":2,"subscribe":{"channel":"chat:1"}}')
     replies = (json.loads(line) for _ in itertools.count() for line in link.recv(30).splitlines())
     assert any("subscribe" in reply for reply in replies)
@@ -131,13 +131,13 @@ def live_bytes(starter):
         return base64.b64decode(exact) if exact else push["data"].encode()
 
     for first, rest in (b'"Hi"', b"!"), (b"Hi", b"!"), (b"1.0", b"0"), (b"{}\n", b"{}\n"), (b"a\xc3", b"\xa9"):
-        offset = api(starter, "publish", channel="chat:1", b64data=base64.b64encode(first).decode())["offset"]
-        api(starter, "message_append", channel="chat:1", offset=offset, b64data=base64.b64encode(rest).decode())
+        offset = api(cluster, "publish", channel="chat:1", b64data=base64.b64encode(first).decode())["offset"]
+        api(cluster, "message_append", channel="chat:1", offset=offset, b64data=base64.b64encode(rest).decode())
         assert received() + received() == first + rest
-        assert folded(starter, "chat:1")[-1] == (first + rest).decode()
+        assert folded(cluster, "chat:1")[-1] == (first + rest).decode()
 
 
-def costs(starter):
+def costs(cluster):
     """Compares editable rooms with plain ones: 1,000 messages of 1 kB in each, of which a tenth is changed."""
     megabytes = int(os.environ.get("DRILL_MEGABYTES", "500"))
 
@@ -165,13 +165,13 @@ def costs(starter):
             assert len(api(node, "history", channel=room, limit=50, reverse=True, **read)["publications"]) == 50
         return figure(node, "status", "RssAnon") << 10, (figure(node, "io", "rchar") - before) // (megabytes // 10)
 
-    with Starter() as other:
+    with Cluster() as other:
         plain_memory, plain_read = measure(other, PLAIN)
-    memory, read = measure(starter, EDITABLE, folded=True)
+    memory, read = measure(cluster, EDITABLE, folded=True)
     result = f"memory: {memory >> 20} MiB, plain {plain_memory >> 20}; the last 50: {read} bytes, plain {plain_read}"
     assert memory - plain_memory <= 128 << 20 and read <= 2 * plain_read, result
     print(result)
 
 
 TESTS = [costs, spilled, earlier, filtered, appended_bytes, live_bytes]
-main({test.__name__: (test, Starter) for test in TESTS})
+main({test.__name__: (test, Cluster) for test in TESTS})

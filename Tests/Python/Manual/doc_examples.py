@@ -14,8 +14,8 @@ import jwt
 from websockets.sync.client import connect
 
 from ..harness.checkout import ROOT
+from ..harness.cluster import API_KEY, SECRET, main
 from ..harness.manual import EXAMPLES, Page, blocks, example, require, until
-from ..harness.nodes import API_KEY, SECRET, main
 
 
 @example("README.md")

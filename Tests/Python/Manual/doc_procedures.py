@@ -10,8 +10,8 @@ from datetime import UTC, datetime
 
 import requests
 
+from ..harness.cluster import SECRET, main
 from ..harness.manual import EXAMPLES, Page, blocks, example, until
-from ..harness.nodes import SECRET, main
 from ..harness.processes import halt
 
 

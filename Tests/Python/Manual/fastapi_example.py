@@ -16,17 +16,17 @@ import aiohttp
 
 from ..harness.balancer import HAPROXY
 from ..harness.checkout import ROOT
+from ..harness.cluster import Cluster, main
 from ..harness.manual import blocks
-from ..harness.nodes import Starter, main
 from ..harness.processes import listens
 from ..harness.waiting import until_async
 
 EXAMPLE = ROOT / "examples/fastapi"
 
 
-def programs(starter):
+def programs(cluster):
     """A PATH with the nodes' program, HAProxy and this Python."""
-    return f"{starter.folder}:{Path(HAPROXY).parent}:{Path(sys.executable).parent}:{os.environ['PATH']}"
+    return f"{cluster.folder}:{Path(HAPROXY).parent}:{Path(sys.executable).parent}:{os.environ['PATH']}"
 
 
 def rows(text):
@@ -35,16 +35,16 @@ def rows(text):
     return [dict(zip(re.split("  +", header), map(int, line.split()), strict=True)) for line in lines]
 
 
-def stages(starter):
+def stages(cluster):
     """Runs the README's command in a copy. Its pip finds the tests' packages installed, and downloads nothing."""
-    project, temporary = starter.folder / "project", starter.folder / "tmp"
+    project, temporary = cluster.folder / "project", cluster.folder / "tmp"
     shutil.copytree(EXAMPLE, project, ignore=shutil.ignore_patterns(".*"))
     temporary.mkdir()
-    variables = {"PATH": programs(starter), "TMPDIR": str(temporary), "PIP_NO_INDEX": "1"}
+    variables = {"PATH": programs(cluster), "TMPDIR": str(temporary), "PIP_NO_INDEX": "1"}
     variables["PYTHONPATH"] = os.pathsep.join(filter(None, [*site.getsitepackages(), os.environ.get("PYTHONPATH")]))
     (command,) = blocks(project / "README.md", "sh")
     done = subprocess.run(
-        command, shell=True, cwd=project, env=starter.environment | variables, capture_output=True, text=True
+        command, shell=True, cwd=project, env=cluster.environment | variables, capture_output=True, text=True
     )
     print(done.stderr, done.stdout)
     assert done.returncode == 0
@@ -57,17 +57,17 @@ def stages(starter):
     assert not list(temporary.iterdir()) and not any(map(listens, range(7100, 7150)))
 
 
-def side_by_side(starter):
+def side_by_side(cluster):
     """As the migration guide says, pages and workers from before and after the move to rooms share their messages."""
     (namespace,) = blocks(ROOT / "docs/getting-started/coming-from-redis.md", "toml")
     assert namespace in (EXAMPLE / "cluster.toml").read_text()
-    os.environ["PATH"] = programs(starter)
+    os.environ["PATH"] = programs(cluster)
     sys.path.insert(0, str(EXAMPLE))
     from clients import Listener, listen_to_room, listen_to_worker, say
     from drill import roll_call
     from servers import WORKER_PORTS, Servers
 
-    servers = starter.enter_context(Servers())
+    servers = cluster.enter_context(Servers())
     servers.start_vencejo()
     servers.start_workers("redis_app", WORKER_PORTS[:1])
     servers.start_workers("rooms_app", WORKER_PORTS[1:2])
@@ -91,4 +91,4 @@ def side_by_side(starter):
     asyncio.run(chat())
 
 
-main({sys.argv[2]: ({"stages": stages, "side_by_side": side_by_side}[sys.argv[2]], Starter)})
+main({sys.argv[2]: ({"stages": stages, "side_by_side": side_by_side}[sys.argv[2]], Cluster)})

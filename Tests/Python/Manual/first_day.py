@@ -18,8 +18,8 @@ from pathlib import Path
 
 from ..harness.checkout import ROOT
 from ..harness.chromium import Browser, Tab
+from ..harness.cluster import PROGRAM, Cluster, SkippedError, main
 from ..harness.manual import blocks, until
-from ..harness.nodes import PROGRAM, SkippedError, Starter, main
 from ..harness.processes import listens
 
 EXAMPLES = ROOT / "examples"
@@ -28,7 +28,7 @@ TUTORIAL, DEVELOPMENT = ROOT / "docs/web/tutorial.md", ROOT / "docs/getting-star
 INSTALLING = 240
 
 
-class Laptop(Starter):
+class Laptop(Cluster):
     """An empty project folder. Its pip finds the tests' packages installed, and downloads nothing."""
 
     def __init__(self):

@@ -9,7 +9,7 @@ import yaml
 from jsonschema import Draft202012Validator
 
 from ..harness.checkout import ROOT
-from ..harness.nodes import API_KEY, SECRET, Starter, main
+from ..harness.cluster import API_KEY, SECRET, Cluster, main
 from ..harness.waiting import until
 
 DOCUMENT = yaml.safe_load((ROOT / "docs/openapi.yaml").read_text())
@@ -56,8 +56,8 @@ def schema(message):
 class API:
     """Validates each request and reply, and notes the methods that have succeeded."""
 
-    def __init__(self, starter):
-        self.url, self.succeeded = starter.localize("http://localhost:8000/api/"), set()
+    def __init__(self, cluster):
+        self.url, self.succeeded = cluster.localize("http://localhost:8000/api/"), set()
 
     def send(self, method, parameters, headers=()):
         headers = {"X-API-Key": API_KEY, **dict(headers)}
@@ -128,9 +128,9 @@ def tables(api):
     assert api("map_clear", channel="board")["num_keys"]
 
 
-def connections(api, starter):
+def connections(api, cluster):
     for user in "ann", "bob":
-        link = starter.websocket()
+        link = cluster.websocket()
         link.send(json.dumps({"id": 1, "connect": {"token": jwt.encode({"sub": user, "info": {"a": 1}}, SECRET)}}))
         link.recv(30)
         assert api("subscribe", user=user, channel="chat", info={"b": 2})["num_clients"]
@@ -167,20 +167,20 @@ def refusals(api):
         assert "error" in api.send(method, {"unknown": 1})[1], method
 
 
-def replies(starter):
+def replies(cluster):
     """Every method succeeds and fails, and no reply has a member that the document does not describe."""
-    starter.serve(TABLES, auth_api_key=API_KEY, auth_token_secret=SECRET, auth_webhook_secret="whsec_" + "A" * 32)
-    api = API(starter)
+    cluster.serve(TABLES, auth_api_key=API_KEY, auth_token_secret=SECRET, auth_webhook_secret="whsec_" + "A" * 32)
+    api = API(cluster)
     until(lambda: "result" in api.send("history", {"channel": "chat", "limit": 1, "folded": True})[1], "folded reads")
     messages(api)
     counts(api)
     schedules(api)
     tables(api)
-    connections(api, starter)
+    connections(api, cluster)
     batch(api)
     api("webhook_retry", name="backend")
     refusals(api)
     assert api.succeeded == OPERATIONS.keys(), f"never called with success: {OPERATIONS.keys() - api.succeeded}"
 
 
-main({"replies": (replies, Starter)})
+main({"replies": (replies, Cluster)})

@@ -19,8 +19,8 @@ import redis
 from ..harness.chromium import Tab
 from ..harness.chromium import until as until_equal
 from ..harness.clients import exchange
+from ..harness.cluster import API_KEY, SECRET, SkippedError, main
 from ..harness.manual import until
-from ..harness.nodes import API_KEY, SECRET, SkippedError, main
 from ..harness.processes import halt
 from .first_day import EXAMPLES, INSTALLING, Laptop, press
 

@@ -21,7 +21,7 @@ from celery import Celery
 from websockets.exceptions import WebSocketException
 from websockets.sync.client import connect
 
-from ..harness.nodes import API_KEY
+from ..harness.cluster import API_KEY
 from .changing_cluster import PATIENCE
 
 HERE = Path(__file__).resolve().parent

@@ -17,7 +17,7 @@ import redis
 from websockets.exceptions import ConnectionClosed, InvalidMessage, InvalidStatus
 from websockets.sync.client import connect
 
-from ..harness.nodes import PROGRAM, SECRET, SkippedError, main
+from ..harness.cluster import PROGRAM, SECRET, SkippedError, main
 from ..harness.processes import halt
 from ..harness.waiting import until as wait
 from .changing_cluster import GATEWAY, PATIENCE, REDIS, Cluster, port

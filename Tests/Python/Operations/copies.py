@@ -4,7 +4,7 @@ import select
 import socket
 import time
 
-from ..harness.nodes import main
+from ..harness.cluster import main
 from ..harness.region import Region, until
 
 ROOMS = [f"orders:{number}" for number in range(16)]

@@ -21,7 +21,7 @@ from websockets.exceptions import ConnectionClosed
 from websockets.sync.client import connect
 
 from ..harness.clients import call_api
-from ..harness.nodes import API_KEY, PROGRAM, SECRET, Starter, main
+from ..harness.cluster import API_KEY, PROGRAM, SECRET, Cluster, main
 from ..harness.processes import halt
 from ..harness.waiting import until
 
@@ -37,17 +37,17 @@ def app(name):
     return f'[[pusher_app]]\nid = "{name}"\nkey = "{name}"\nsecret = "{SECRET}"\nroom_prefix = "{name}:"\n'
 
 
-def reload(starter, *tables, options=(), code=0):
+def reload(cluster, *tables, options=(), code=0):
     """Returns what each node reports."""
-    starter.configure(*tables)
+    cluster.configure(*tables)
     command = [PROGRAM, "reload", "--json", *options]
-    done = subprocess.run(command, cwd=starter.folder, env=starter.environment, capture_output=True, check=False)
+    done = subprocess.run(command, cwd=cluster.folder, env=cluster.environment, capture_output=True, check=False)
     assert done.returncode == code, done.stdout + done.stderr
     return json.loads(done.stdout)["nodes"]
 
 
-def join(starter, room, node=0, **options):
-    link = starter.websocket("/ws", node, max_queue=None, **options)
+def join(cluster, room, node=0, **options):
+    link = cluster.websocket("/ws", node, max_queue=None, **options)
     link.send(json.dumps({"type": "join", "room": room, "id": 1}))
     link.answer = next(frame for frame in frames(link) if frame.get("id") == 1)
     return link
@@ -66,7 +66,7 @@ def close_code(link):
         return closed.rcvd.code
 
 
-def backend(starter, result=lambda request: {}):
+def backend(cluster, result=lambda request: {}):
     """Agrees to everything. Returns the list of its requests."""
     requests = []
 
@@ -79,32 +79,32 @@ def backend(starter, result=lambda request: {}):
                 self.end_headers()
                 self.wfile.write(json.dumps({"result": result(json.loads(body))}).encode())
 
-    starter.run_backend(ThreadingHTTPServer((starter.host, 7000), Handler))
+    cluster.run_backend(ThreadingHTTPServer((cluster.host, 7000), Handler))
     return requests
 
 
-def serve(starter, *tables, mode="standalone", **settings):
+def serve(cluster, *tables, mode="standalone", **settings):
     if mode == "redis":
-        starter.spawn("redis-server", "--bind", starter.host, "--port", "6500", "--save", "")
-        settings |= {"cluster_backplane": "redis", "redis_url": f"redis://{starter.host}:6500"}
-    starter.serve(*tables, nodes=1 if mode == "standalone" else 3, auth_api_key=API_KEY, **settings)
+        cluster.spawn("redis-server", "--bind", cluster.host, "--port", "6500", "--save", "")
+        settings |= {"cluster_backplane": "redis", "redis_url": f"redis://{cluster.host}:6500"}
+    cluster.serve(*tables, nodes=1 if mode == "standalone" else 3, auth_api_key=API_KEY, **settings)
     if mode == "cluster":
-        starter.await_url("http://localhost:9000/health/cluster", starter.nodes[0])
+        cluster.await_url("http://localhost:9000/health/cluster", cluster.nodes[0])
 
 
-def under_traffic(starter, mode, rounds=6):
+def under_traffic(cluster, mode, rounds=6):
     """Clients whom the changes do not concern lose and repeat nothing. Nor does a webhook."""
-    requests = backend(starter)
+    requests = backend(cluster)
     webhooks = [] if mode == "redis" else [WEBHOOK]
-    serve(starter, app("shop"), *webhooks, mode=mode)
-    links = [join(starter, "orders", node) for node in starter.nodes]
-    pusher = starter.websocket("/app/shop?protocol=7")
+    serve(cluster, app("shop"), *webhooks, mode=mode)
+    links = [join(cluster, "orders", node) for node in cluster.nodes]
+    pusher = cluster.websocket("/app/shop?protocol=7")
     stop, sent = threading.Event(), []
 
     def publish():
         while not stop.wait(0.01):
             order = f"order {len(sent)}."
-            while "result" not in starter.call_api("publish", channel="orders", data=order, idempotency_key=order):
+            while "result" not in cluster.call_api("publish", channel="orders", data=order, idempotency_key=order):
                 pass
             sent.append(order)
 
@@ -114,15 +114,15 @@ def under_traffic(starter, mode, rounds=6):
         tables = [namespace(f"t{turn}:", 'class = "best_effort"'), app(f"a{turn}"), app("shop")]
         tables += [hook.replace("/first", f"/turn{turn}") for hook in webhooks]
         tables += [hook.replace("orders", f"w{turn}") for hook in webhooks]
-        for report in reload(starter, *tables):
+        for report in reload(cluster, *tables):
             assert report["applied"] and not report["waiting_for_restart"] + report["waiting_for_majority"], report
-        with connect(f"ws://{starter.host}:8000/app/a{turn}?protocol=7") as link:
+        with connect(f"ws://{cluster.host}:8000/app/a{turn}?protocol=7") as link:
             assert "connection_established" in link.recv(30)
-        answer = starter.call_api("publish", channel=f"t{turn}:room", data=1)
+        answer = cluster.call_api("publish", channel=f"t{turn}:room", data=1)
         assert not answer["result"].get("offset"), f"stored in a best-effort room: {answer}"
     stop.set()
     publisher.join()
-    starter.call_api("publish", channel="orders", data="the end")
+    cluster.call_api("publish", channel="orders", data="the end")
     for link in links:
         received = []
         while "the end" not in (text := link.recv(30)):
@@ -135,32 +135,32 @@ def under_traffic(starter, mode, rounds=6):
         assert requests[-1][0] == f"/turn{rounds - 1}"
         posted = re.findall(r"order \d+\.", "".join(body for *_, body in requests))
         # A new cluster may still be moving partitions, which can repeat a batch.
-        if "no longer owns" in starter.run("vencejo", "events"):
+        if "no longer owns" in cluster.run("vencejo", "events"):
             posted = list(dict.fromkeys(posted))
         assert posted == sent, f"{len(posted)} of {len(sent)} events: {[one for one in sent if posted.count(one) != 1]}"
 
 
-def class_change(starter):
+def class_change(cluster):
     """Nodes in Redis mode reload one by one. No subscriber misses or repeats a stored message."""
     feed = partial(namespace, "feed:", "anonymous_subscribe = true")
-    serve(starter, feed('class = "best_effort"'), mode="redis")
-    links = {join(starter, "feed:a", node): [] for node in starter.nodes}
+    serve(cluster, feed('class = "best_effort"'), mode="redis")
+    links = {join(cluster, "feed:a", node): [] for node in cluster.nodes}
     stored, sent = [], []
 
     def publish(node):
         sent.append(f"item {len(sent)}.")
         parameters = {"channel": "feed:a", "data": sent[-1]}
-        answer = call_api(f"{starter.host}:{8000 + 10 * node}", "publish", parameters, {"X-API-Key": API_KEY})
+        answer = call_api(f"{cluster.host}:{8000 + 10 * node}", "publish", parameters, {"X-API-Key": API_KEY})
         if answer["result"].get("offset"):
             stored.append(sent[-1])
         return sent[-1] in stored
 
     for is_stored in (True, False):
-        starter.configure(feed('class = "guaranteed"' if is_stored else 'class = "best_effort"'))
-        for node, process in starter.nodes.items():
+        cluster.configure(feed('class = "guaranteed"' if is_stored else 'class = "best_effort"'))
+        for node, process in cluster.nodes.items():
             process.send_signal(signal.SIGHUP)
             until(lambda node=node, wanted=is_stored: publish(node) == wanted, "the reload", pause=0)
-            for other in [*starter.nodes] * 20:
+            for other in [*cluster.nodes] * 20:
                 publish(other)
         for link, received in links.items():
             while not {stored[-1], sent[-1]} <= set(received):
@@ -168,108 +168,108 @@ def class_change(starter):
             assert [item for item in received if item in stored] == stored
 
 
-def missed_class_change(starter):
+def missed_class_change(cluster):
     """A node in Redis mode is paused while a room is stored, and never reloads. Its subscriber misses nothing."""
     feed = partial(namespace, "feed:", "anonymous_subscribe = true")
-    serve(starter, feed('class = "best_effort"'), mode="redis")
-    link, stored, numbers = join(starter, "feed:a", 2), [], itertools.count()
+    serve(cluster, feed('class = "best_effort"'), mode="redis")
+    link, stored, numbers = join(cluster, "feed:a", 2), [], itertools.count()
 
     def publish():
         text = f"item {next(numbers)}."
-        if starter.call_api("publish", channel="feed:a", data=text)["result"].get("offset"):
+        if cluster.call_api("publish", channel="feed:a", data=text)["result"].get("offset"):
             stored.append(text)
         return text in stored
 
-    starter.nodes[2].send_signal(signal.SIGSTOP)
+    cluster.nodes[2].send_signal(signal.SIGSTOP)
     for is_stored in (True, False):
-        starter.configure(feed('class = "guaranteed"' if is_stored else 'class = "best_effort"'))
-        starter.nodes[0].send_signal(signal.SIGHUP)
+        cluster.configure(feed('class = "guaranteed"' if is_stored else 'class = "best_effort"'))
+        cluster.nodes[0].send_signal(signal.SIGHUP)
         until(lambda wanted=is_stored: publish() == wanted, "the reload")
         for _ in range(20 * is_stored):
             publish()
     # Only a second or more counts as a pause.
     time.sleep(1.5)
-    starter.nodes[2].send_signal(signal.SIGCONT)
+    cluster.nodes[2].send_signal(signal.SIGCONT)
     received = []
     while len(received) < len(stored):
         received += [item for item in re.findall(r"item \d+\.", link.recv(30)) if item in stored]
     assert received == stored
 
 
-def stopped_without_redis(starter):
+def stopped_without_redis(cluster):
     """A node that has lost Redis may have missed a change of class, so its departing client gets a gap."""
-    serve(starter, namespace("feed:", "anonymous_subscribe = true", 'class = "best_effort"'), mode="redis")
-    link = join(starter, "feed:a", 2)
-    redis.Redis(starter.host, 6500).shutdown(nosave=True)
+    serve(cluster, namespace("feed:", "anonymous_subscribe = true", 'class = "best_effort"'), mode="redis")
+    link = join(cluster, "feed:a", 2)
+    redis.Redis(cluster.host, 6500).shutdown(nosave=True)
     time.sleep(3)
-    starter.nodes[2].terminate()
+    cluster.nodes[2].terminate()
     assert any(frame.get("type") == "gap" and frame.get("room") == "feed:a" for frame in frames(link))
 
 
-def command(starter):
+def command(cluster):
     """A dry run and a file with an error change nothing."""
     origins = '[auth]\norigins = ["https://a.example", "https://b.example"]'
     public = [namespace(prefix, "anonymous_subscribe = true") for prefix in ("hall", "news:")]
-    serve(starter, origins, *public, app("shop"), auth_token_secret=SECRET, admin_audit_log="audit")
-    reader, other = join(starter, "news:1"), join(starter, "hall", origin="https://a.example")
-    foreigner = join(starter, "hall", origin="https://b.example")
-    pusher = starter.websocket("/app/shop?protocol=7")
+    serve(cluster, origins, *public, app("shop"), auth_token_secret=SECRET, admin_audit_log="audit")
+    reader, other = join(cluster, "news:1"), join(cluster, "hall", origin="https://a.example")
+    foreigner = join(cluster, "hall", origin="https://b.example")
+    pusher = cluster.websocket("/app/shop?protocol=7")
     news = namespace("news:", "anonymous_subscribe = false", "retention = { count = 5 }")
     wanted = ('[auth]\norigins = ["https://a.example"]', public[0], news, "[limits]\nmax_queue = 77")
 
-    (report,) = reload(starter, *wanted, options=["--dry-run"])
+    (report,) = reload(cluster, *wanted, options=["--dry-run"])
     assert report["clients_losing_rooms"] == 3 and "news:" in report["shortened_retention"][0], report
     assert report["waiting_for_restart"] == ["limits.max_queue"] and not report["waiting_for_majority"]
-    starter.configure(*wanted, namespace("x:", "presense = true"))
-    assert "presense" in starter.run("vencejo", "reload", check=False)
-    request = urllib.request.Request(starter.localize("http://localhost:9000/reload"), method="POST")
+    cluster.configure(*wanted, namespace("x:", "presense = true"))
+    assert "presense" in cluster.run("vencejo", "reload", check=False)
+    request = urllib.request.Request(cluster.localize("http://localhost:9000/reload"), method="POST")
     assert "presense" in json.load(urllib.request.urlopen(request, timeout=30))["error"]
-    starter.call_api("publish", channel="news:1", data="still here")
+    cluster.call_api("publish", channel="news:1", data="still here")
     assert any("still here" in json.dumps(frame) for frame in frames(reader))
 
-    reload(starter, *wanted)
+    reload(cluster, *wanted)
     assert any(frame.get("type") == "left" for frame in frames(reader))
-    assert join(starter, "news:1").answer["type"] == "error"
+    assert join(cluster, "news:1").answer["type"] == "error"
     assert (close_code(foreigner), close_code(pusher)) == (3507, 4001)
-    starter.call_api("publish", channel="hall", data="untouched")
+    cluster.call_api("publish", channel="hall", data="untouched")
     assert any("untouched" in json.dumps(frame) for frame in frames(other))
-    until(lambda: "/reload" in (starter.folder / "audit").read_text(), "the audit log")
+    until(lambda: "/reload" in (cluster.folder / "audit").read_text(), "the audit log")
 
 
-def hooks(starter):
+def hooks(cluster):
     """Hooks get their fixed headers, which no output shows. The last means of authentication stays."""
-    requests = backend(starter)
+    requests = backend(cluster)
     login = f'[auth]\nconnect_url = "{BACKEND}/connect"\norigins = ["https://a.example"]\n'
-    serve(starter, login)
-    reports = reload(starter, login + 'hook_headers = { X-Gate = "open sesame" }')
-    join(starter, "lobby")
+    serve(cluster, login)
+    reports = reload(cluster, login + 'hook_headers = { X-Gate = "open sesame" }')
+    join(cluster, "lobby")
     assert [headers["X-Gate"] for _, headers, _ in requests] == ["open sesame"]
-    shown = json.dumps(reports) + starter.run("vencejo", "config", "check", "--print")
-    shown += starter.log()
+    shown = json.dumps(reports) + cluster.run("vencejo", "config", "check", "--print")
+    shown += cluster.log()
     assert "X-Gate" in shown and "sesame" not in shown
-    (report,) = reload(starter, code=1)
+    (report,) = reload(cluster, code=1)
     assert "authentication" in report["obstacle"] and not report["applied"], report
-    join(starter, "lobby")
+    join(cluster, "lobby")
     assert len(requests) == 2
 
 
-def hook_key(starter):
+def hook_key(cluster):
     """A fixed X-API-Key replaces the node's own. An obstacle after SIGHUP is reported."""
-    requests = backend(starter)
+    requests = backend(cluster)
     login = f'[auth]\nconnect_url = "{BACKEND}/connect"\nconnect_headers = []\norigins = ["https://a.example"]\n'
-    serve(starter, login + 'hook_headers = { x-api-key = "gate" }')
-    join(starter, "lobby")
+    serve(cluster, login + 'hook_headers = { x-api-key = "gate" }')
+    join(cluster, "lobby")
     assert requests[0][1].get_all("X-API-Key") == ["gate"]
-    starter.configure()
-    starter.nodes[0].send_signal(signal.SIGHUP)
-    until(lambda: "ReloadFailed" in starter.run("vencejo", "status", "--json", check=False), "the condition")
+    cluster.configure()
+    cluster.nodes[0].send_signal(signal.SIGHUP)
+    until(lambda: "ReloadFailed" in cluster.run("vencejo", "status", "--json", check=False), "the condition")
 
 
-def stream_keys(starter):
+def stream_keys(cluster):
     """The idempotency keys of a publish hook count for every kind of write to /streams."""
-    backend(starter, lambda request: {"idempotency_key": request["data"]})
+    backend(cluster, lambda request: {"idempotency_key": request["data"]})
     hooked = namespace("s", "anonymous_publish = true", f'publish_url = "{BACKEND}/publish"')
-    serve(starter, hooked, "[auth]\nconnect_headers = []", gateway_protect_streams="false")
+    serve(cluster, hooked, "[auth]\nconnect_headers = []", gateway_protect_streams="false")
     writes = [
         ("PUT", "aba", {}),
         ("POST", "bc", {"Stream-Seq": "1"}),
@@ -278,15 +278,15 @@ def stream_keys(starter):
         ("POST", "ed", {"Stream-Closed": "true"}),
     ]
     for method, messages, headers in writes:
-        url, body = starter.localize("http://localhost:8000/streams/s"), json.dumps(list(messages)).encode()
+        url, body = cluster.localize("http://localhost:8000/streams/s"), json.dumps(list(messages)).encode()
         request = urllib.request.Request(url, body, headers | {"Content-Type": "application/json"}, method=method)
         urllib.request.urlopen(request, timeout=30).close()
-    stored = starter.call_api("history", channel="s", limit=-1)["result"]["publications"]
+    stored = cluster.call_api("history", channel="s", limit=-1)["result"]["publications"]
     assert [one["data"] for one in stored] == list("abcde"), stored
 
 
-def pusher_client(starter, channels, node):
-    link = starter.websocket("/app/shop", node, max_queue=None)
+def pusher_client(cluster, channels, node):
+    link = cluster.websocket("/app/shop", node, max_queue=None)
     for channel in channels:
         link.send(json.dumps({"event": "pusher:subscribe", "data": {"channel": channel}}))
     return link
@@ -297,106 +297,106 @@ def occupied_channels(requests):
     return {channel for channel, name in latest.items() if name == "channel_occupied"}
 
 
-def first_pusher_webhook(starter):
+def first_pusher_webhook(cluster):
     """The first webhook with channel events brings the lifecycle room, and the last one may leave and return."""
-    requests = backend(starter)
+    requests = backend(cluster)
     hooked = app("shop") + f'webhook_url = "{BACKEND}/pusher"\n'
-    serve(starter, app("shop"), mode="cluster")
-    links = [pusher_client(starter, [f"c{node}"], node) for node in range(3)]
+    serve(cluster, app("shop"), mode="cluster")
+    links = [pusher_client(cluster, [f"c{node}"], node) for node in range(3)]
 
     def expect(*channels):
         until(lambda: occupied_channels(requests) == set(channels), lambda: f"{channels}: {requests}")
 
-    assert not any(node["waiting_for_restart"] for node in reload(starter, hooked))
+    assert not any(node["waiting_for_restart"] for node in reload(cluster, hooked))
     expect("c0", "c1", "c2")
-    reload(starter, app("shop"))
+    reload(cluster, app("shop"))
     links[0].close()
-    pusher_client(starter, ["later"], 0)
-    reload(starter, hooked)
+    pusher_client(cluster, ["later"], 0)
+    reload(cluster, hooked)
     expect("later", "c1", "c2")
-    starter.nodes[2].kill()
+    cluster.nodes[2].kill()
     expect("later", "c1")
 
 
-def room_prefix(starter, mode):
+def room_prefix(cluster, mode):
     """The webhook of a Pusher app knows which channels are occupied after they have moved to other rooms."""
-    requests = backend(starter)
+    requests = backend(cluster)
     hooked = app("shop") + f'webhook_url = "{BACKEND}/pusher"\n'
-    serve(starter, hooked, mode=mode)
-    subscribe, occupied = partial(pusher_client, starter), partial(occupied_channels, requests)
+    serve(cluster, hooked, mode=mode)
+    subscribe, occupied = partial(pusher_client, cluster), partial(occupied_channels, requests)
     channels = [f"c{number}" for number in range(150)]
     for start in range(0, 150, 50):
-        subscribe(channels[start : start + 50], start // 50 % len(starter.nodes))
+        subscribe(channels[start : start + 50], start // 50 % len(cluster.nodes))
     until(lambda: occupied() == set(channels), "the channels")
-    for prefix, order in ("store:", sorted(starter.nodes)), ("mall:", sorted(starter.nodes, reverse=True)):
-        starter.configure(hooked.replace('"shop:"', f'"{prefix}"'))
+    for prefix, order in ("store:", sorted(cluster.nodes)), ("mall:", sorted(cluster.nodes, reverse=True)):
+        cluster.configure(hooked.replace('"shop:"', f'"{prefix}"'))
         # The one client has moved before the other nodes reload, so that the webhook's node is early or late.
         for node in order:
-            url = starter.localize(f"http://localhost:{9000 + 10 * node}/reload")
+            url = cluster.localize(f"http://localhost:{9000 + 10 * node}/reload")
             urllib.request.urlopen(urllib.request.Request(url, method="POST"), timeout=30).close()
             if node == order[0]:
                 subscribe([channels[0], prefix[:-1]], node)
             time.sleep(1)
         until(lambda prefix=prefix: occupied() == {channels[0], prefix[:-1]}, "the client that has returned")
-    starter.configure(hooked)
-    for node in starter.nodes.values():
+    cluster.configure(hooked)
+    for node in cluster.nodes.values():
         halt(node)
-    for node in list(starter.nodes):
-        starter.start_node(node)
+    for node in list(cluster.nodes):
+        cluster.start_node(node)
     until(lambda: not occupied(), "the channels of the former prefix")
 
 
-def many_revocations(starter):
+def many_revocations(cluster):
     """Concurrent revocations at all nodes share changes, and none is lost."""
-    serve(starter, mode="cluster", auth_token_secret=SECRET)
+    serve(cluster, mode="cluster", auth_token_secret=SECRET)
 
     def revoke(number):
-        url = starter.localize(f"http://localhost:{9000 + 10 * (number % 3)}/revoke?user=u{number // 2}")
+        url = cluster.localize(f"http://localhost:{9000 + 10 * (number % 3)}/revoke?user=u{number // 2}")
         return urllib.request.urlopen(urllib.request.Request(url, method="POST"), timeout=30).status
 
     with ThreadPoolExecutor(24) as pool:
         assert set(pool.map(revoke, range(600))) == {200}
-    for node in starter.nodes:
-        url = starter.localize(f"http://localhost:{9000 + 10 * node}/metrics")
+    for node in cluster.nodes:
+        url = cluster.localize(f"http://localhost:{9000 + 10 * node}/metrics")
         metrics = urllib.request.urlopen(url, timeout=30).read().decode()
         share = re.search(r'records_usage_ratio\S*revocations\S* (\S+)', metrics)[1]
         assert round(float(share) * 1_000_000) == 300, share
 
 
-def new_rules(starter):
+def new_rules(cluster):
     """A new role limits at once, and a client of /ws is told to come back for a room that has got a hook."""
-    serve(starter, namespace("a:", "anonymous_subscribe = true"))
-    link = join(starter, "a:room")
+    serve(cluster, namespace("a:", "anonymous_subscribe = true"))
+    link = join(cluster, "a:room")
     role = '[[role]]\nname = "anonymous"\npublishes_per_address = 5'
     hooked = namespace("a:", "anonymous_subscribe = true", f'subscribe_url = "{BACKEND}/subscribe"')
-    report = reload(starter, hooked, role, '[auth]\nconnect_headers = []')[0]
+    report = reload(cluster, hooked, role, '[auth]\nconnect_headers = []')[0]
     assert "role" in report["applied"] and not report["waiting_for_restart"], report
     assert close_code(link) == 3011
 
 
-def first_connect_hook(starter):
+def first_connect_hook(cluster):
     """A subscriber is told that `join_leave` has gone, and a guest that a hook now decides instead of tokens."""
-    backend(starter)
+    backend(cluster)
     room = partial(namespace, "a:", "anonymous_subscribe = true", "presence = true")
     origins = '[auth]\norigins = ["https://a.example"]\n'
-    serve(starter, room("join_leave = true"), origins, auth_token_secret=SECRET)
-    sdk = starter.websocket()
+    serve(cluster, room("join_leave = true"), origins, auth_token_secret=SECRET)
+    sdk = cluster.websocket()
     for number, command in enumerate([{"connect": {}}, {"subscribe": {"channel": "a:1", "join_leave": True}}], 1):
         sdk.send(json.dumps({"id": number, **command}))
         assert "error" not in json.loads(sdk.recv(30).splitlines()[0])
-    reload(starter, room(), origins)
+    reload(cluster, room(), origins)
     while '"code":2500' not in sdk.recv(30):
         pass
-    reload(starter, room(), origins + f'connect_url = "{BACKEND}/connect"')
+    reload(cluster, room(), origins + f'connect_url = "{BACKEND}/connect"')
     assert close_code(sdk) == 3011
 
 
-def consumer(starter):
+def consumer(cluster):
     """A consumer that has to resubscribe is not charged with an attempt. A monitor without the right is closed."""
     jobs = ["anonymous_subscribe = true", "max_attempts = 1", 'dead_letter_room = "failed"']
-    serve(starter, namespace("jobs", 'ack_timeout = "60s"', *jobs))
-    link = starter.websocket()
-    monitor = starter.enter_context(socket.create_connection((starter.host, 6379), timeout=30))
+    serve(cluster, namespace("jobs", 'ack_timeout = "60s"', *jobs))
+    link = cluster.websocket()
+    monitor = cluster.enter_context(socket.create_connection((cluster.host, 6379), timeout=30))
     monitor.sendall(b"MONITOR\r\n")
     assert monitor.recv(5) == b"+OK\r\n"
 
@@ -410,34 +410,34 @@ def consumer(starter):
     link.send(json.dumps({"id": 1, "connect": {}}))
     subscribe(2)
     expect('"subscribe"')
-    starter.call_api("publish", channel="jobs", data="a job")
+    cluster.call_api("publish", channel="jobs", data="a job")
     expect("a job")
-    reload(starter, namespace("jobs", 'ack_timeout = "61s"', *jobs))
+    reload(cluster, namespace("jobs", 'ack_timeout = "61s"', *jobs))
     expect('"unsubscribe"')
     subscribe(3)
     expect("a job")
-    reload(starter, '[auth]\ndefault_access = "deny"\n[tls]\nallow_plaintext = true')
+    reload(cluster, '[auth]\ndefault_access = "deny"\n[tls]\nallow_plaintext = true')
     assert monitor.recv(100) == b""
     # A default user with rules of its own keeps them.
-    editor = starter.enter_context(socket.create_connection((starter.host, 6379), timeout=30))
+    editor = cluster.enter_context(socket.create_connection((cluster.host, 6379), timeout=30))
     editor.sendall(b"ACL SETUSER default +keys\r\n")
     assert editor.recv(100) == b"+OK\r\n"
-    assert "ACL GETUSER default" in str(reload(starter)[0]["warnings"])
+    assert "ACL GETUSER default" in str(reload(cluster)[0]["warnings"])
 
 
-def majority(starter):
+def majority(cluster):
     """Settings that can delete data wait until most nodes have them."""
-    serve(starter, mode="cluster")
-    starter.configure(namespace("short:", 'class = "best_effort"'), '[[key_category]]\nprefix = "c:"\nttl = "1h"')
+    serve(cluster, mode="cluster")
+    cluster.configure(namespace("short:", 'class = "best_effort"'), '[[key_category]]\nprefix = "c:"\nttl = "1h"')
 
     def reload_node(node):
-        url = starter.localize(f"http://localhost:{9000 + 10 * node}/reload")
+        url = cluster.localize(f"http://localhost:{9000 + 10 * node}/reload")
         return json.load(urllib.request.urlopen(urllib.request.Request(url, method="POST"), timeout=30))
 
     def is_in_force():
-        with redis.Redis(starter.host, 6379) as keys:
+        with redis.Redis(cluster.host, 6379) as keys:
             keys.set("c:1", 1)
-            offset = starter.call_api("publish", channel="short:1", data=1)["result"].get("offset")
+            offset = cluster.call_api("publish", channel="short:1", data=1)["result"].get("offset")
             return not offset, keys.ttl("c:1") > 0
 
     assert reload_node(0)["waiting_for_majority"] and is_in_force() == (False, False)
@@ -445,19 +445,19 @@ def majority(starter):
     until(lambda: is_in_force() == (True, True), "the new settings")
 
 
-def watched(starter):
+def watched(cluster):
     """A node applies a changed file by itself, but neither half of one, nor one that loses data."""
-    starter.start_node = lambda _: starter.nodes.update({0: starter.spawn(PROGRAM, "serve", *options)})
+    cluster.start_node = lambda _: cluster.nodes.update({0: cluster.spawn(PROGRAM, "serve", *options)})
     options = ("--node", "n1", "--watch-config")
-    serve(starter)
+    serve(cluster)
 
     def is_public(room):
-        return join(starter, room).answer["type"] != "error"
+        return join(cluster, room).answer["type"] != "error"
 
-    starter.configure(namespace("first:"), namespace("second:"))
-    whole = (starter.folder / "cluster.toml").read_text()
-    starter.configure()
-    with open(starter.folder / "cluster.toml", "w") as file:
+    cluster.configure(namespace("first:"), namespace("second:"))
+    whole = (cluster.folder / "cluster.toml").read_text()
+    cluster.configure()
+    with open(cluster.folder / "cluster.toml", "w") as file:
         written, start, rest = whole.partition(namespace("second:"))
         file.write(written)
         file.flush()
@@ -466,22 +466,22 @@ def watched(starter):
         file.write(start + rest)
     until(lambda: not is_public("second:1"), "the new namespaces", pause=0.5)
 
-    starter.configure(namespace("first:", 'class = "best_effort"'))
-    status = partial(starter.run, "vencejo", "status", check=False)
+    cluster.configure(namespace("first:", 'class = "best_effort"'))
+    status = partial(cluster.run, "vencejo", "status", check=False)
     until(lambda: "waits for `vencejo reload`" in status(), status, pause=0.5)
     assert 'rooms "first:": no longer stored' in status() and not is_public("second:1")
-    assert 'would lose data: rooms "first:"' in starter.run("vencejo", "reload", "--dry-run")
-    starter.run("vencejo", "reload")
+    assert 'would lose data: rooms "first:"' in cluster.run("vencejo", "reload", "--dry-run")
+    cluster.run("vencejo", "reload")
     assert is_public("second:1") and "waits for" not in status()
 
 
-def level_memory(starter):
+def level_memory(cluster):
     """What a reload replaces is freed."""
-    serve(starter)
-    status = Path(f"/proc/{starter.nodes[0].pid}/status")
+    serve(cluster)
+    status = Path(f"/proc/{cluster.nodes[0].pid}/status")
     sizes = []
     for turn in range(100):
-        reload(starter, *(namespace(f"t{turn}-{number}:") + app(f"a{turn}-{number}") for number in range(40)))
+        reload(cluster, *(namespace(f"t{turn}-{number}:") + app(f"a{turn}-{number}") for number in range(40)))
         sizes.append(int(re.search(r"RssAnon:\s+(\d+)", status.read_text())[1]))
     assert sizes[-1] - sizes[20] < 8000, f"KiB: {sizes[::10]}"
 
@@ -492,4 +492,4 @@ TESTS |= {test.__name__: test for test in (hook_key, stream_keys, many_revocatio
 TESTS["stopped_without_redis"] = stopped_without_redis
 TESTS |= {test.__name__: test for test in (first_pusher_webhook, first_connect_hook, class_change, missed_class_change)}
 TESTS |= {f"room_prefix_{mode}": partial(room_prefix, mode=mode) for mode in ("standalone", "cluster")}
-main({name: (test, Starter) for name, test in TESTS.items()})
+main({name: (test, Cluster) for name, test in TESTS.items()})

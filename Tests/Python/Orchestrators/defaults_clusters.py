@@ -17,7 +17,7 @@ from .sandbox import Container, records, request, shell, until, volume
 SMALL_CACHE = {"VENCEJO_LOG_CACHE_SIZE": "16MiB"}
 
 
-class Cluster:
+class Deployment:
     """Three nodes that have been started. With `authority`, the file of a CA, their ports need TLS."""
 
     def __init__(self, nodes, authority=None):
@@ -80,7 +80,7 @@ def init():
         command = ["vencejo", *unit["ExecStart"].replace("%i", name).split()[1:]]
         mounts = {"/etc/vencejo": volume(f"init-{name}-etc", files), home: volume(f"init-{name}")}
         node.start(command, assignments(files["secrets.env"].decode()) | SMALL_CACHE, mounts, home)
-    return Cluster(nodes, str(Path("vencejo-cluster/ca/server-ca.crt").resolve()))
+    return Deployment(nodes, str(Path("vencejo-cluster/ca/server-ca.crt").resolve()))
 
 
 def chart():
@@ -117,7 +117,7 @@ def chart():
     start(founder, "bootstrap", job["template"])
     assert founder.process.wait(240) == 0, founder.log.read_text()
     founder.remove()
-    return Cluster(list(pods.values()))
+    return Deployment(list(pods.values()))
 
 
 def compose():
@@ -145,4 +145,4 @@ def compose():
         base = services(spec["extends"]["file"])[spec["extends"]["service"]]
         environment = base["environment"] | spec["environment"]
         start_image(nodes[name], name, {key: interpolate(value) for key, value in environment.items()})
-    return Cluster(list(nodes.values()))
+    return Deployment(list(nodes.values()))

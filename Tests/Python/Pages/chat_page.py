@@ -10,7 +10,7 @@ import signal
 from pathlib import Path
 
 from ..harness.chromium import Browser, Tab, until
-from ..harness.nodes import PROGRAM, Starter, main
+from ..harness.cluster import PROGRAM, Cluster, main
 
 
 class Page(Tab):
@@ -50,23 +50,23 @@ DELETED = "This message was deleted."
 WITHOUT_WEBSOCKETS = "WebSocket = class extends WebSocket { constructor(url) { super(url.replace('?', '/no?')) } }"
 
 
-def start(starter):
-    starter.configure("[cluster]\nthreads = 1", "[log]\nmin_free_disk = 0", '[admin]\nhost = "localhost"')
-    starter.environment["VENCEJO_CLUSTER_PARTITIONS"] = "2"
-    cluster = starter.spawn(PROGRAM, "cluster", "--no-table")
-    starter.callback(cluster.wait)
-    starter.callback(cluster.terminate)
-    browser = Browser(starter)
+def start(cluster):
+    cluster.configure("[cluster]\nthreads = 1", "[log]\nmin_free_disk = 0", '[admin]\nhost = "localhost"')
+    cluster.environment["VENCEJO_CLUSTER_PARTITIONS"] = "2"
+    program = cluster.spawn(PROGRAM, "cluster", "--no-table")
+    cluster.callback(program.wait)
+    cluster.callback(program.terminate)
+    browser = Browser(cluster)
     for port in 8000, 8010, 8020:
         # A new cluster that is not ready yet may be below the feature level of edits.
-        starter.await_url(f"http://localhost:{port + 1000}/health/ready", cluster)
-        starter.await_url(f"http://localhost:{port}/streams/demo:lobby", cluster)
-    return cluster, browser, *(f"http://{starter.host}:{port}/" for port in (8000, 8020))
+        cluster.await_url(f"http://localhost:{port + 1000}/health/ready", program)
+        cluster.await_url(f"http://localhost:{port}/streams/demo:lobby", program)
+    return program, browser, *(f"http://{cluster.host}:{port}/" for port in (8000, 8020))
 
 
-def chat(starter):
-    cluster, browser, first, third = start(starter)
-    assert b"read_messages" in starter.await_url("http://localhost:9000/whoami", cluster)
+def chat(cluster):
+    program, browser, first, third = start(cluster)
+    assert b"read_messages" in cluster.await_url("http://localhost:9000/whoami", program)
     ann, bob, eva = (
         Page(browser, first, "Ann"),
         Page(browser, third, "Bob"),
@@ -96,7 +96,7 @@ def chat(starter):
     until(lambda: ann.texts("#kill")[0].startswith("kill -9 "), True)
     victim = ann.texts("#status")[0].split()[0]
     pid = int(ann.texts("#kill")[0].split()[-1])
-    assert f"PPid:\t{cluster.pid}\n" in Path(f"/proc/{pid}/status").read_text()
+    assert f"PPid:\t{program.pid}\n" in Path(f"/proc/{pid}/status").read_text()
     # The frozen node neither takes Ann's message and edit nor delivers Bob's.
     os.kill(pid, signal.SIGSTOP)
     try:
@@ -142,7 +142,7 @@ def chat(starter):
     if "SCREENSHOTS" in os.environ:
         ann.press("Edit", said[2])
         ann.save(os.environ["SCREENSHOTS"], bob_types)
-    starter.run("sh", "-c", eva.texts("#write")[0])
+    cluster.run("sh", "-c", eva.texts("#write")[0])
     late = Page(browser, third + "#ideas", "<b>Zoe</b>")
     late.shows(MESSAGES, markup, "Hello")
     late.shows("#online bdi", "<b>Zoe</b>", "Ann", "Bob", "Eva")
@@ -150,9 +150,9 @@ def chat(starter):
     assert late.run("[document.body, scroller].every((box) => box.scrollWidth <= 360)")
 
 
-def without_editing(starter):
-    starter.remove_demo_rooms()
-    _, browser, first, third = start(starter)
+def without_editing(cluster):
+    cluster.remove_demo_rooms()
+    _, browser, first, third = start(cluster)
     ann = Page(browser, first, "Ann")
     ann.say("Hello")
     ann.shows(MESSAGES, "Hello")
@@ -162,4 +162,4 @@ def without_editing(starter):
         page.shows(OWN)
 
 
-main({"chat": (chat, Starter), "without_editing": (without_editing, Starter)})
+main({"chat": (chat, Cluster), "without_editing": (without_editing, Cluster)})

@@ -16,7 +16,7 @@ from websockets.sync.client import connect
 
 from ..harness.chromium import Browser, Tab, until
 from ..harness.clients import call_api
-from ..harness.nodes import API_KEY, SECRET, Starter, main
+from ..harness.cluster import API_KEY, SECRET, Cluster, main
 
 PASSWORD, READ_PASSWORD = "a pässword of the tests only", "a-read-password-of-the-tests"
 MARKUP = "<img src=x onerror=alert(1)> a+b&ñ" + "w" * 60
@@ -46,8 +46,8 @@ class = "best_effort"
 
 
 class Console(Tab):
-    def __init__(self, starter):
-        super().__init__(Browser(starter), f"http://{starter.host}:9000/", PRELUDE)
+    def __init__(self, cluster):
+        super().__init__(Browser(cluster), f"http://{cluster.host}:9000/", PRELUDE)
 
     def says(self, selector, text):
         until(lambda: text in (found := " ".join(self.texts(selector))) or found, True)
@@ -103,8 +103,8 @@ def token(user, *roles, lifetime=600):
     return jwt.encode({"sub": user, "roles": roles, "exp": int(time.time()) + lifetime}, SECRET)
 
 
-def join(starter, user, room, port=8000, **options):
-    socket = starter.enter_context(connect(f"ws://{starter.host}:{port}/connection/websocket"))
+def join(cluster, user, room, port=8000, **options):
+    socket = cluster.enter_context(connect(f"ws://{cluster.host}:{port}/connection/websocket"))
     for command in {"id": 1, "connect": {"token": token(user)}}, {"id": 2, "subscribe": {"channel": room, **options}}:
         socket.send(json.dumps(command))
         assert '"error"' not in (reply := socket.recv(60)), reply
@@ -119,17 +119,17 @@ def join(starter, user, room, port=8000, **options):
     return socket
 
 
-def publish(starter, room, key=API_KEY):
+def publish(cluster, room, key=API_KEY):
     message = {"channel": room, "data": {"text": "hello"}}
-    call_api(f"{starter.host}:8000", "publish", message, {"X-API-Key": key}, timeout=60)
+    call_api(f"{cluster.host}:8000", "publish", message, {"X-API-Key": key}, timeout=60)
 
 
-def misplaced_partitions(starter):
-    partitions = json.loads(starter.await_url("http://localhost:9000/status", starter.nodes[0]))["partitions"]
+def misplaced_partitions(cluster):
+    partitions = json.loads(cluster.await_url("http://localhost:9000/status", cluster.nodes[0]))["partitions"]
     return [row for row in partitions if row.get("owner") != row["replicas"][0]]
 
 
-def opens_with_history(starter: Starter, page: Console) -> None:
+def opens_with_history(cluster: Cluster, page: Console) -> None:
     """Only the points from a node's own history are ten seconds apart. The first polled one continues their lines."""
     script = """({ cluster: { history } }) => {
         const index = history.findIndex(({ reach }) => reach < 10000);
@@ -139,7 +139,7 @@ def opens_with_history(starter: Starter, page: Console) -> None:
     }"""
 
     url = "http://localhost:9000/history"
-    until(lambda: len(json.loads(starter.await_url(url, starter.nodes[0]))["ages"]) > 2, True)
+    until(lambda: len(json.loads(cluster.await_url(url, cluster.nodes[0]))["ages"]) > 2, True)
     page.run("window.isOld = true")
     page.call("Page.reload")
     until(lambda: page.run("!window.isOld && document.readyState"), "complete")
@@ -156,10 +156,10 @@ def figure(page: Console, name: str, metrics: str) -> object:
     return page.module("metrics", script)
 
 
-def plots_errors(starter: Starter, page: Console) -> None:
+def plots_errors(cluster: Cluster, page: Console) -> None:
     def shows_wrong_key() -> bool:
         with suppress(HTTPError):
-            publish(starter, "orders", "a-wrong-key")
+            publish(cluster, "orders", "a-wrong-key")
         return page.texts(".plot strong")[4] not in ("–", "0")
 
     until(lambda: page.texts(".plot strong")[4], "0")
@@ -177,7 +177,7 @@ def polls_little(page: Console) -> None:
     assert sizes and all(size < (12_000 if name.endswith("status") else 4000) for name, size in sizes), sizes
 
 
-def room_page(starter: Starter, page: Console) -> None:
+def room_page(cluster: Cluster, page: Console) -> None:
     """The room has a consumer that acknowledges nothing."""
     page.press("a[href^='#room?name=%3Cimg']")
     page.says(".messages", '{"text":"hello"}')
@@ -196,32 +196,32 @@ def room_page(starter: Starter, page: Console) -> None:
     page.shows(".card:has(#reload) td:is(:nth-child(-n+2), [data-label=Lag])", MARKUP, "worker", last)
     assert page.run("document.documentElement.scrollWidth <= 360 && !document.querySelector('main img')")
     for port in 9010, 9020:
-        url = f"http://{starter.host}:{port}/room/consumers?room={quote(MARKUP)}"
+        url = f"http://{cluster.host}:{port}/room/consumers?room={quote(MARKUP)}"
         with urllib.request.urlopen(url, b"", timeout=60) as answer:
             assert [one["lag"] for one in json.load(answer)["consumers"]] == [int(last)]
     page.run("location.hash += '&user=nobody'")
     page.says("main", "no such cursor")
 
 
-def failover(starter):
-    starter.serve(nodes=3, cluster_partitions=4, auth_token_secret=SECRET, auth_api_key=API_KEY, **GRANTS)
-    until(lambda: misplaced_partitions(starter), [])
-    join(starter, "worker", MARKUP, ack={"cursor": MARKUP}).close()
-    client = join(starter, MARKUP, MARKUP, 8010)
-    publish(starter, MARKUP)
-    page = Console(starter)
+def failover(cluster):
+    cluster.serve(nodes=3, cluster_partitions=4, auth_token_secret=SECRET, auth_api_key=API_KEY, **GRANTS)
+    until(lambda: misplaced_partitions(cluster), [])
+    join(cluster, "worker", MARKUP, ack={"cursor": MARKUP}).close()
+    client = join(cluster, MARKUP, MARKUP, 8010)
+    publish(cluster, MARKUP)
+    page = Console(cluster)
     page.resize(360)
     page.shows(NODE_STATES, "ready", "ready", "ready")
-    until(lambda: publish(starter, MARKUP) or {"–", "0"} & set(page.texts(".plot strong")[:3]), set())
+    until(lambda: publish(cluster, MARKUP) or {"–", "0"} & set(page.texts(".plot strong")[:3]), set())
     until(lambda: page.texts(".halves bdi").count(MARKUP), 2)
     assert page.run("document.documentElement.scrollWidth <= 360 && !document.querySelector('main img')")
     # The plots start with the first node that has answered twice, and a node's CPU figure with its own second answer.
     cells = "[data-label=CPU], [data-label^=Disk], [data-label=Descriptors]"
     until(lambda: sum(text != "–" for text in page.texts(cells)), 9)
     polls_little(page)
-    plots_errors(starter, page)
+    plots_errors(cluster, page)
     assert figure(page, "memory", "process_resident_memory_bytes 0") == "NaN"
-    room_page(starter, page)
+    room_page(cluster, page)
 
     page.press("a[href^='#clients?room=%3Cimg']")
     page.confirm("[id^=disconnect]", "was disconnected")
@@ -237,9 +237,9 @@ def failover(starter):
     page.shows(f"tr:has({move}) .key", "n3")
 
     page.view("1", "Overview")
-    opens_with_history(starter, page)
+    opens_with_history(cluster, page)
     killed = time.time() * 1000
-    starter.nodes[2].kill()
+    cluster.nodes[2].kill()
     page.says(".findings li:first-child", "n3 does not answer")
     assert page.texts("h1") != ["Healthy"]
     page.shows("header .good")
@@ -253,25 +253,25 @@ def failover(starter):
     page.says("li:first-child summary", "took over")
 
     page.view("1", "Overview")
-    starter.nodes[0].kill()
+    cluster.nodes[0].kill()
     page.says("#banner", "Stale data")
     page.shows("h1", "Unknown")
     page.shows("main button:enabled")
 
 
-def changes_and_filters(starter: Starter, page: Console) -> None:
+def changes_and_filters(cluster: Cluster, page: Console) -> None:
     """Ann has a filter, and Bob gets everything."""
     room = "chat:7"
-    starter.call_api("publish", channel=room, data="stored", tags={"team": "red"})
+    cluster.call_api("publish", channel=room, data="stored", tags={"team": "red"})
     page.open_room(room)
-    ann = join(starter, "ann", room, tf={"key": "team", "cmp": "eq", "val": "red"})
-    join(starter, "bob", room)
+    ann = join(cluster, "ann", room, tf={"key": "team", "cmp": "eq", "val": "red"})
+    join(cluster, "bob", room)
     page.shows("dd", "chat:", "guaranteed, editable", "2")
     page.trace("ann")
     page.shows(".checks .badge", "Has 1 connection", "Is subscribed on 1 connection")
-    starter.call_api("message_edit", channel=room, offset=1, data=MARKUP)
-    starter.call_api("publish", channel=room, data="spam", tags={MARKUP: MARKUP})
-    starter.call_api("message_remove", channel=room, offset=3)
+    cluster.call_api("message_edit", channel=room, offset=1, data=MARKUP)
+    cluster.call_api("publish", channel=room, data="spam", tags={MARKUP: MARKUP})
+    cluster.call_api("message_remove", channel=room, offset=3)
     ann.send(json.dumps({"id": 3, "publish": {"channel": room, "data": "own"}}))
     page.shows(".messages pre", '"own"', '"spam"', f'"{MARKUP}"', '"stored"')
     page.shows(".effect", "removes message 3", "edits message 1")
@@ -283,18 +283,18 @@ def changes_and_filters(starter: Starter, page: Console) -> None:
 
     page.press("#pause")
     page.shows("#feed", "paused")
-    starter.call_api("publish", channel=room, data="meanwhile")
+    cluster.call_api("publish", channel=room, data="meanwhile")
     page.press("#pause")
     page.shows(".messages span:first-child", *(f"Offset {offset}" for offset in range(6, 0, -1)))
 
 
-def rows_and_refusals(starter: Starter, page: Console) -> None:
+def rows_and_refusals(cluster: Cluster, page: Console) -> None:
     """Ann is connected, and lacks the room's role."""
     page.open_room("tickets")
     page.press("#publish")
     page.submit(key=MARKUP, data="1", tags='{"team": "red"}')
     page.shows(".tag", "team: red")
-    starter.call_api("map_remove", channel="tickets", key=MARKUP)
+    cluster.call_api("map_remove", channel="tickets", key=MARKUP)
     page.shows(".effect", f"removes row {MARKUP}", f"sets row {MARKUP}")
     page.shows(".outdated pre", "1")
     page.trace("ann")
@@ -302,29 +302,29 @@ def rows_and_refusals(starter: Starter, page: Console) -> None:
     page.says(".checks", 'none of the roles ["staff"]')
     page.trace("eve")
     page.shows(".checks .badge", "Is not connected")
-    starter.websocket().send(json.dumps({"id": 1, "connect": {"token": token("eve", lifetime=-600)}}))
+    cluster.websocket().send(json.dumps({"id": 1, "connect": {"token": token("eve", lifetime=-600)}}))
     page.says(".steps", "expired")
 
 
-def unstored_messages(starter: Starter, page: Console) -> None:
+def unstored_messages(cluster: Cluster, page: Console) -> None:
     """An imitation of a row's tag is only a tag."""
     page.open_room("typing")
-    starter.call_api("publish", channel="typing", data=1, tags={"vencejo.key": "k"})
+    cluster.call_api("publish", channel="typing", data=1, tags={"vencejo.key": "k"})
     page.shows(".messages :is(pre, .effect)", "1")
     page.press("#pause")
     page.shows("#feed", "paused")
     page.press("#pause")
     page.shows("#feed", "live")
-    starter.call_api("publish", channel="typing", data=2)
+    cluster.call_api("publish", channel="typing", data=2)
     page.shows(".messages :is(pre, .hole)", "2", "Messages may be missing here.", "1")
 
 
-def live_rooms(starter):
-    starter.serve(NAMESPACES, auth_token_secret=SECRET, auth_api_key=API_KEY, **GRANTS)
-    page = Console(starter)
-    changes_and_filters(starter, page)
-    rows_and_refusals(starter, page)
-    unstored_messages(starter, page)
+def live_rooms(cluster):
+    cluster.serve(NAMESPACES, auth_token_secret=SECRET, auth_api_key=API_KEY, **GRANTS)
+    page = Console(cluster)
+    changes_and_filters(cluster, page)
+    rows_and_refusals(cluster, page)
+    unstored_messages(cluster, page)
 
     page.view("1", "Overview")
     page.shows(".plot:nth-child(4) strong", "2")
@@ -332,14 +332,14 @@ def live_rooms(starter):
     assert not {"Stalled consumers", "Webhooks", "Backups"} & set(page.texts("h2"))
 
 
-def permissions(starter):
-    starter.serve(
+def permissions(cluster):
+    cluster.serve(
         '[admin]\noperate_roles = ["sre"]\n[[namespace]]\nprefix = "staff:"\nsubscribe_roles = ["staff"]',
         admin_password=PASSWORD,
         admin_read_password=READ_PASSWORD,
         auth_token_secret=SECRET,
     )
-    page = Console(starter)
+    page = Console(cluster)
     page.submit(secret="wrong")
     page.says(".problem", "is wrong")
     page.submit(secret=READ_PASSWORD)
@@ -369,29 +369,29 @@ def permissions(starter):
         page.shows(NODE_STATES, state)
 
 
-def webhook(starter):
-    hook = f'[[webhook]]\nname = "shop"\nroom = "orders"\nsecret = "{SECRET}"\nurl = "http://{starter.host}:8000/none"'
-    starter.serve(hook, auth_api_key=API_KEY, **GRANTS)
-    page = Console(starter)
+def webhook(cluster):
+    hook = f'[[webhook]]\nname = "shop"\nroom = "orders"\nsecret = "{SECRET}"\nurl = "http://{cluster.host}:8000/none"'
+    cluster.serve(hook, auth_api_key=API_KEY, **GRANTS)
+    page = Console(cluster)
     page.shows("[data-label=Webhook]", "shop")
-    publish(starter, "orders")
+    publish(cluster, "orders")
     page.says(".findings", "webhook shop is failing")
     page.shows("[data-label=Webhook]", "shop failing")
     page.run("location.hash = 'room?name=orders'")
     page.shows("[data-label=Cursor], [data-label=Lag]", "webhook shop", "1")
 
 
-def backlogs(starter):
+def backlogs(cluster):
     """Keys near their limit, a consumer that has left, and an outbox without its database."""
-    outbox = f'[[postgres_outbox]]\nname = "shop"\nurl = "postgresql://{starter.host}:1/shop"'
+    outbox = f'[[postgres_outbox]]\nname = "shop"\nurl = "postgresql://{cluster.host}:1/shop"'
     settings = {"keys_max_memory": "1MiB", "keys_partitions": 1, "slo_consumer_idle": "1s", "cluster_partitions": 4}
-    starter.serve(outbox, nodes=3, auth_token_secret=SECRET, auth_api_key=API_KEY, **settings)
-    join(starter, "worker", MARKUP, ack={"cursor": "billing"}).close()
-    publish(starter, MARKUP)
-    with create_connection((starter.host, 6379)) as link:
+    cluster.serve(outbox, nodes=3, auth_token_secret=SECRET, auth_api_key=API_KEY, **settings)
+    join(cluster, "worker", MARKUP, ack={"cursor": "billing"}).close()
+    publish(cluster, MARKUP)
+    with create_connection((cluster.host, 6379)) as link:
         link.sendall(b"SETRANGE large 900000 x\r\n")
         assert link.recv(100) == b":900001\r\n"
-    page = Console(starter)
+    page = Console(cluster)
     until(lambda: len(page.texts("[data-label=Full] .warning")), 3)
     page.shows("[data-label=Consumer], [data-label=Behind]", "billing of worker", "1")
     page.says(".findings", "PostgreSQL outbox shop is stalled")
@@ -400,24 +400,24 @@ def backlogs(starter):
     assert page.run("!document.querySelector('main img')")
 
 
-def planned_restart(starter):
-    starter.serve(nodes=3, cluster_partitions=4)
-    page = Console(starter)
+def planned_restart(cluster):
+    cluster.serve(nodes=3, cluster_partitions=4)
+    page = Console(cluster)
     page.shows("h1", "Healthy")
-    starter.nodes[2].terminate()
+    cluster.nodes[2].terminate()
     page.shows(NODE_STATES, "ready", "ready", "stopped")
     page.shows("h1", "In maintenance")
     page.says(".events", "n3 has stopped after a drain")
     assert "unreachable" not in " ".join(page.texts(".events"))
 
 
-def redis_mode(starter):
-    redis = starter.spawn("redis-server", "--bind", starter.host, "--port", "7000", "--protected-mode", "no")
-    url = f"redis://{starter.host}:7000"
+def redis_mode(cluster):
+    redis = cluster.spawn("redis-server", "--bind", cluster.host, "--port", "7000", "--protected-mode", "no")
+    url = f"redis://{cluster.host}:7000"
     tokens = {"auth_token_secret": SECRET, "auth_default_access": "closed"}
-    starter.serve(cluster_mode="cluster", cluster_backplane="redis", redis_url=url, **tokens, **GRANTS)
-    join(starter, "ann", "lobby")
-    page = Console(starter)
+    cluster.serve(cluster_mode="cluster", cluster_backplane="redis", redis_url=url, **tokens, **GRANTS)
+    join(cluster, "ann", "lobby")
+    page = Console(cluster)
     page.says(".halves", "lobby")
     page.says("[data-label=User]", "ann")
     page.open_room("lobby")
@@ -427,9 +427,9 @@ def redis_mode(starter):
     page.submit(data="1")
     page.shows(".messages pre, .steps .badge", "1", "sent")
     page.view("1", "Overview")
-    starter.nodes[0].send_signal(signal.SIGSTOP)
+    cluster.nodes[0].send_signal(signal.SIGSTOP)
     page.says("#banner", "Stale data")
-    starter.nodes[0].send_signal(signal.SIGCONT)
+    cluster.nodes[0].send_signal(signal.SIGCONT)
     page.shows("#banner", "")
     redis.kill()
     page.shows("h1", "Critical")
@@ -438,4 +438,4 @@ def redis_mode(starter):
 
 if __name__ == "__main__":
     TESTS = failover, live_rooms, permissions, webhook, backlogs, planned_restart, redis_mode
-    main({test.__name__: (test, Starter) for test in TESTS})
+    main({test.__name__: (test, Cluster) for test in TESTS})

@@ -19,7 +19,7 @@ from pathlib import Path
 
 from ..harness.chromium import Browser, Tab
 from ..harness.clients import call_api
-from ..harness.nodes import API_KEY, SECRET, Starter, main
+from ..harness.cluster import API_KEY, SECRET, Cluster, main
 from ..harness.tokens import sign
 from ..harness.waiting import until
 
@@ -99,16 +99,16 @@ class Publisher(threading.Thread):
             self.count += 1
 
 
-def restarts(starter):
+def restarts(cluster):
     # Pages with the same address would share the browser's six connections to it.
-    site, balancers = ThreadingHTTPServer((starter.host, 0), Site), [Balancer(starter.host) for _ in PAGES]
+    site, balancers = ThreadingHTTPServer((cluster.host, 0), Site), [Balancer(cluster.host) for _ in PAGES]
     for server in (site, *balancers):
-        starter.run_backend(server)
-    origin = f"http://{starter.host}:{site.server_port}"
+        cluster.run_backend(server)
+    origin = f"http://{cluster.host}:{site.server_port}"
     settings = {"auth_token_secret": SECRET, "auth_api_key": API_KEY}
     settings |= {"cluster_partitions": 64, "cluster_threads": "auto"}
-    starter.serve(f'[auth]\norigins = ["{origin}"]', nodes=3, **settings)
-    browser = Browser(starter)
+    cluster.serve(f'[auth]\norigins = ["{origin}"]', nodes=3, **settings)
+    browser = Browser(cluster)
     tabs = {
         page: Tab(browser, f"{origin}/?host={balancer.address}&transport={page[0]}&grant={page[1]}")
         for page, balancer in zip(PAGES, balancers)
@@ -127,12 +127,12 @@ def restarts(starter):
     await_pages(0)
     publisher = Publisher(balancers[0].address)
     publisher.start()
-    starter.callback(publisher.stop.set)
+    cluster.callback(publisher.stop.set)
     for index in [0, 1, 2] * 3:
         Balancer.absent = index
-        starter.nodes[index].terminate()
-        assert starter.nodes[index].wait(120) == 0, starter.log()[-2000:]
-        starter.restart_node(index)
+        cluster.nodes[index].terminate()
+        assert cluster.nodes[index].wait(120) == 0, cluster.log()[-2000:]
+        cluster.restart_node(index)
         Balancer.absent = None
         await_pages(publisher.count + 1)
     publisher.stop.set()
@@ -144,4 +144,4 @@ def restarts(starter):
 
 
 if __name__ == "__main__":
-    main({"restarts": (restarts, Starter)})
+    main({"restarts": (restarts, Cluster)})

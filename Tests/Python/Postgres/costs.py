@@ -14,8 +14,8 @@ from http.client import HTTPConnection
 from itertools import islice
 from statistics import median
 
+from ..harness.cluster import API_KEY
 from ..harness.database import program
-from ..harness.nodes import API_KEY
 from ..harness.waiting import until
 from .shop import FAILED, ROOMS, Shop, messages, publish, same, subscribe
 

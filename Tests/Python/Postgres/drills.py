@@ -12,9 +12,9 @@ import time
 from functools import partial
 from pathlib import Path
 
+from ..harness.cluster import main
 from ..harness.database import BOUNCER_PORT, PASSWORD, Database, program
 from ..harness.manual import Page
-from ..harness.nodes import main
 from ..harness.region import Region, until
 from . import migrations, triggers
 from .shop import FAILED, MIGRATED, Shop, Writers, messages, metric, publish, same, subscribe

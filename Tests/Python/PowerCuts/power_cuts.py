@@ -18,20 +18,20 @@ import time
 from collections import Counter, defaultdict
 from pathlib import Path
 
-from ..harness.nodes import API_KEY, PROGRAM, Starter
+from ..harness.cluster import API_KEY, PROGRAM, Cluster
 from ..harness.processes import TIED
 from ..harness.waiting import until
 from .disks import Disk
-from .ways import SETTINGS, WAYS, Node
+from .ways import SETTINGS, WAYS, Ports
 
 
-class Site(Starter):
+class Site(Cluster):
     def __init__(self, count):
         super().__init__()
         self.library = self.folder / "platter.so"
         self.run("cc", "-shared", "-fPIC", "-o", self.library, Path(__file__).with_name("platter.c"))
         self.disks = [Disk(self.folder / f"data/n{n}", self.folder / f"platter{n}") for n in range(1, count + 1)]
-        self.ports = [Node(self.host, index) for index in range(count)]
+        self.ports = [Ports(self.host, index) for index in range(count)]
 
     def start_node(self, index):
         disk = self.disks[index]

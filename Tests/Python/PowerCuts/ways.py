@@ -15,7 +15,7 @@ from redis.retry import Retry
 from websockets.sync.client import connect
 
 from ..harness.clients import call_api, exchange
-from ..harness.nodes import API_KEY
+from ..harness.cluster import API_KEY
 
 PUSHER_SECRET = "a-pusher-secret-of-the-tests-only"
 SETTINGS = f"""
@@ -50,7 +50,7 @@ class Promise(NamedTuple):
     kind: str = "history"
 
 
-class Node:
+class Ports:
     """The client ports of one node."""
 
     def __init__(self, host, index):

@@ -5,13 +5,13 @@ from concurrent.futures import ThreadPoolExecutor
 
 import redis
 
-from ..harness.nodes import PROGRAM, Starter, main
+from ..harness.cluster import PROGRAM, Cluster, main
 from ..harness.waiting import until
 
 MIB = 1 << 20
 
 
-class Limited(Starter):
+class Limited(Cluster):
     """Nodes with 1 GiB of address space. A reply may have 64 MiB, and those that wait in a node 192 MiB."""
 
     limits = (f"--as={1024 * MIB}",)
@@ -63,30 +63,30 @@ def read(connection, count):
     return [shown(outcome(connection.read_response)) for _ in range(count)]
 
 
-def quick(starter):
-    starter.serve()
-    starter.await_limits()
-    client, size = starter.client(0), 10 * MIB
+def quick(cluster):
+    cluster.serve()
+    cluster.await_limits()
+    client, size = cluster.client(0), 10 * MIB
     client.set("big", b"x" * size)
     assert shown(outcome(client.mget, ["big"] * 200)) == "reply too long"
     assert "free memory" in str(outcome(client.setrange, "huge", 500 * MIB, "x"))
 
     # The replies to this pipeline would not fit into the node. They are built as the client reads them.
-    late = starter.send(0, [("GET", "big")] * 150)
+    late = cluster.send(0, [("GET", "big")] * 150)
     assert read(late, 2) == [size] * 2
     assert client.info("commandstats")["cmdstat_get"]["calls"] < 10
     late.disconnect()
 
     # Each write runs once and in its place, although the batch is cut.
-    mixed = starter.send(0, [("INCR", "n"), ("GET", "big")] * 9 + [("PING",)])
+    mixed = cluster.send(0, [("INCR", "n"), ("GET", "big")] * 9 + [("PING",)])
     assert read(mixed, 19) == [reply for number in range(1, 10) for reply in (number, size)] + [4]
-    starter.check_alive()
+    cluster.check_alive()
 
 
-def drill(starter):
-    starter.serve(nodes=3)
-    starter.await_limits()
-    client, size = starter.client(0), 20 * MIB
+def drill(cluster):
+    cluster.serve(nodes=3)
+    cluster.await_limits()
+    client, size = cluster.client(0), 20 * MIB
     client.set("big", b"x" * size)
     client.hset("hash", "f", b"x" * 2 * MIB)
     client.rpush("names", *["big"] * 100)
@@ -99,43 +99,43 @@ def drill(starter):
     ]
     for node in range(3):
         for command in too_long:
-            assert read(starter.send(node, [command]), 1) == ["reply too long"], command[0]
-        transaction = starter.send(node, [("MULTI",), ("INCR", "n"), *[("GET", "big")] * 100, ("EXEC",)])
+            assert read(cluster.send(node, [command]), 1) == ["reply too long"], command[0]
+        transaction = cluster.send(node, [("MULTI",), ("INCR", "n"), *[("GET", "big")] * 100, ("EXEC",)])
         assert read(transaction, 103)[-1] == [node + 1] + [size] * 3 + ["reply too long"] * 97
 
     with ThreadPoolExecutor(12) as pool:
         script = ("EVAL", "return redis.call('get', KEYS[1])", 1, "big")
         for commands in [[("GET", "big")] * 4, [script]]:
-            connections = [starter.send(number % 3, commands) for number in range(12)]
+            connections = [cluster.send(number % 3, commands) for number in range(12)]
             time.sleep(1)
             assert list(pool.map(read, connections, [len(commands)] * 12)) == [[size] * len(commands)] * 12
 
     # Clients that never read make way for one that does.
     for node in range(3):
-        stalled = [starter.send(node, [("GET", "big")] * 40) for _ in range(16)]
+        stalled = [cluster.send(node, [("GET", "big")] * 40) for _ in range(16)]
         time.sleep(2)
-        until(lambda node=node: shown(outcome(starter.client(node).get, "big")) == size, "a reply", seconds=60)
-        until(lambda node=node: starter.log().count("has stopped reading") > node, "a disconnection")
+        until(lambda node=node: shown(outcome(cluster.client(node).get, "big")) == size, "a reply", seconds=60)
+        until(lambda node=node: cluster.log().count("has stopped reading") > node, "a disconnection")
         for connection in stalled:
             connection.disconnect()
 
     growth = "local s = string.rep('x', 30000000) for i = 1, 100 do redis.call('set', 'grown:' .. i, s) end"
     assert "free memory" in str(outcome(client.eval, growth, 0))
     time.sleep(2)
-    starter.check_alive()
+    cluster.check_alive()
 
 
-def logged_pipelines(starter, nodes):
+def logged_pipelines(cluster, nodes):
     """Pipelines that write are logged, so every replica builds their replies: 240 MiB in each round."""
-    starter.serve(nodes=nodes)
-    starter.await_limits()
-    client = starter.client(0)
+    cluster.serve(nodes=nodes)
+    cluster.await_limits()
+    client = cluster.client(0)
     for key in range(60):
         client.set(key, b"x" * MIB)
 
     def renew(number, node, transaction):
         def attempt():
-            pipeline = starter.client(node).pipeline(transaction=transaction)
+            pipeline = cluster.client(node).pipeline(transaction=transaction)
             for key in range(number * 5, number * 5 + 20):
                 pipeline.get(key % 60).expire(key % 60, 3600)
             return shown(pipeline.incr("rounds").execute()[:-1])
@@ -147,29 +147,29 @@ def logged_pipelines(starter, nodes):
     with ThreadPoolExecutor(12) as pool:
         for node, transaction in rounds:
             assert list(pool.map(renew, range(12), [node] * 12, [transaction] * 12)) == [[MIB, True] * 20] * 12
-    assert "has stopped reading" not in starter.log()
+    assert "has stopped reading" not in cluster.log()
 
     # Clients that never read hold up the writes of others only until they are disconnected.
     for node in range(nodes):
-        stalled = [starter.send(node, [("GET", 0), ("EXPIRE", 0, 3600)] * 20) for _ in range(12)]
+        stalled = [cluster.send(node, [("GET", 0), ("EXPIRE", 0, 3600)] * 20) for _ in range(12)]
         assert renew(0, node, True) == [MIB, True] * 20
         for connection in stalled:
             connection.disconnect()
-    starter.check_alive()
+    cluster.check_alive()
 
     for node in range(nodes):
-        starter.nodes[node].kill()
-        starter.nodes[node].wait()
-        starter.restart_node(node)
-        assert int(starter.client(node).get("rounds")) == 12 * len(rounds) + nodes
-    starter.check_alive()
+        cluster.nodes[node].kill()
+        cluster.nodes[node].wait()
+        cluster.restart_node(node)
+        assert int(cluster.client(node).get("rounds")) == 12 * len(rounds) + nodes
+    cluster.check_alive()
 
 
 main(
     {
         "quick": (quick, Limited),
         "drill": (drill, Limited),
-        "alone": (lambda starter: logged_pipelines(starter, nodes=1), Small),
-        "cluster": (lambda starter: logged_pipelines(starter, nodes=3), Small),
+        "alone": (lambda cluster: logged_pipelines(cluster, nodes=1), Small),
+        "cluster": (lambda cluster: logged_pipelines(cluster, nodes=3), Small),
     }
 )

@@ -15,7 +15,7 @@ from contextlib import contextmanager
 import redis
 from redis.crc import key_slot
 
-from ..harness.nodes import PROGRAM, Starter, main
+from ..harness.cluster import PROGRAM, Cluster, main
 from ..harness.processes import halt
 from ..harness.waiting import until
 
@@ -28,8 +28,8 @@ LIBRARY = "#!lua name=lib\nredis.register_function('seven', function() return 7 
 class Client:
     """Calls return plain replies."""
 
-    def __init__(self, starter, port, **options):
-        self.redis = redis.Redis(starter.host, port, protocol=2, socket_timeout=30, **options)
+    def __init__(self, cluster, port, **options):
+        self.redis = redis.Redis(cluster.host, port, protocol=2, socket_timeout=30, **options)
         self.redis.response_callbacks.clear()
 
     def __call__(self, *words):
@@ -46,12 +46,12 @@ class Client:
         return dict(zip(keys, self.many(("GET", key) for key in keys)))
 
 
-def start_server(starter, port=OLD, *options, **login):
-    folder = starter.folder / str(port)
+def start_server(cluster, port=OLD, *options, **login):
+    folder = cluster.folder / str(port)
     folder.mkdir(exist_ok=True)
-    common = ["--bind", starter.host, "--protected-mode", "no", "--save", "", "--repl-diskless-sync-delay", "0"]
-    process = starter.spawn(SERVER, "--port", str(port), "--dir", folder, *common, *options)
-    client = Client(starter, port, **login)
+    common = ["--bind", cluster.host, "--protected-mode", "no", "--save", "", "--repl-diskless-sync-delay", "0"]
+    process = cluster.spawn(SERVER, "--port", str(port), "--dir", folder, *common, *options)
+    client = Client(cluster, port, **login)
     until(lambda: client("PING"), ignoring=[redis.RedisError])
     client.process, client.port = process, port
     return client
@@ -60,8 +60,8 @@ def start_server(starter, port=OLD, *options, **login):
 class Move:
     """A running import or export."""
 
-    def __init__(self, starter, *arguments):
-        self.process = starter.spawn(PROGRAM, *arguments, "--json", stdout=subprocess.PIPE)
+    def __init__(self, cluster, *arguments):
+        self.process = cluster.spawn(PROGRAM, *arguments, "--json", stdout=subprocess.PIPE)
         self.lines = []
         self.reader = threading.Thread(target=lambda: self.lines.extend(map(json.loads, self.process.stdout)))
         self.reader.start()
@@ -87,8 +87,8 @@ class Move:
         return result["comparison"]
 
 
-def importing(starter, port=OLD, login="", options=()):
-    return Move(starter, "import", f"redis://{login}{starter.host}:{port}", *options)
+def importing(cluster, port=OLD, login="", options=()):
+    return Move(cluster, "import", f"redis://{login}{cluster.host}:{port}", *options)
 
 
 @contextmanager
@@ -108,14 +108,14 @@ def repeating(work, pause):
         worker.result()
 
 
-def renewed_keys(starter):
+def renewed_keys(cluster):
     """Sessions live for less time than the snapshot takes, and than the import later stalls."""
-    starter.serve()
-    old, node = start_server(starter, OLD, "--rdb-key-save-delay", "30000"), Client(starter, NODE)
+    cluster.serve()
+    old, node = start_server(cluster, OLD, "--rdb-key-save-delay", "30000"), Client(cluster, NODE)
     sessions = [f"session:{n}" for n in range(50)]
     old.many(("SET", key, "ann", "PX", 1500) for key in [*sessions, "abandoned"])
     with repeating(lambda: old.many(("PEXPIRE", key, 1500) for key in sessions), 0.05):
-        move = importing(starter).await_state()
+        move = importing(cluster).await_state()
         move.process.send_signal(signal.SIGSTOP)
         time.sleep(1.6)
         move.process.send_signal(signal.SIGCONT)
@@ -125,10 +125,10 @@ def renewed_keys(starter):
     assert {node("PEXPIRETIME", key) for key in renewed} == {4102444800000}
 
 
-def busy_source(starter):
+def busy_source(cluster):
     """Keys expire and are written during the comparison, which neither fails nor hides the writers."""
-    starter.serve()
-    old = start_server(starter)
+    cluster.serve()
+    old = start_server(cluster)
     old.many(("SET", f"cache:{n}", n, "PX", 10 * n + 1) for n in range(3000))
     old.many([("PFADD", "visitors", *range(50)), ("XGROUP", "CREATE", "jobs", "g", 0, "MKSTREAM")])
 
@@ -137,94 +137,94 @@ def busy_source(starter):
         old("XREADGROUP", "GROUP", "g", "c", "STREAMS", "jobs", ">")
 
     with repeating(work, 0.002):
-        result = importing(starter).await_state().stop()
+        result = importing(cluster).await_state().stop()
     assert result["late_writes"] > 0 and not result["complete"] and not result["comparison"]["differences"], result
-    move = Move(starter, "import", f"redis://{starter.host}:{OLD}", "--replace", "--until-idle", "1")
+    move = Move(cluster, "import", f"redis://{cluster.host}:{OLD}", "--replace", "--until-idle", "1")
     result = move.result()
     assert result["complete"] and result["late_writes"] == 0 and result["comparison"]["sampled"] > 100, result
 
 
-def lost_terminal(starter):
+def lost_terminal(cluster):
     """The import ends properly when its terminal closes, although nobody reads its output any more."""
-    starter.serve()
-    start_server(starter)("SET", "session", "ann", "EX", 900)
-    process = starter.spawn(PROGRAM, "import", f"redis://{starter.host}:{OLD}", stdout=subprocess.PIPE)
+    cluster.serve()
+    start_server(cluster)("SET", "session", "ann", "EX", 900)
+    process = cluster.spawn(PROGRAM, "import", f"redis://{cluster.host}:{OLD}", stdout=subprocess.PIPE)
     assert any(b"caught up" in line for line in process.stdout)
     process.stdout.close()
     process.send_signal(signal.SIGHUP)
-    assert process.wait(60) == 0 and 0 < Client(starter, NODE)("TTL", "session") <= 900
+    assert process.wait(60) == 0 and 0 < Client(cluster, NODE)("TTL", "session") <= 900
 
 
-def unfinished_import(starter):
+def unfinished_import(cluster):
     """No export passes on the expiry times that an import holds back."""
-    starter.serve()
-    start_server(starter)("SET", "session", "ann", "EX", 900)
-    halt(importing(starter).await_state().process)
-    for arguments in ["dump.rdb"], ["--follow", f"redis://{starter.host}:{OLD}", "--replace"]:
-        assert "has not finished" in Move(starter, "export", *arguments).result()["error"]
+    cluster.serve()
+    start_server(cluster)("SET", "session", "ann", "EX", 900)
+    halt(importing(cluster).await_state().process)
+    for arguments in ["dump.rdb"], ["--follow", f"redis://{cluster.host}:{OLD}", "--replace"]:
+        assert "has not finished" in Move(cluster, "export", *arguments).result()["error"]
 
 
-def used_copy(starter):
+def used_copy(cluster):
     """An import that cannot resume keeps what applications have written since, and lets its keys expire."""
-    starter.serve()
-    old, node = start_server(starter, OLD, "--repl-backlog-size", "16384"), Client(starter, NODE)
+    cluster.serve()
+    old, node = start_server(cluster, OLD, "--repl-backlog-size", "16384"), Client(cluster, NODE)
     old("SET", "session", "ann", "EX", 900)
-    halt(importing(starter).await_state().process)
+    halt(importing(cluster).await_state().process)
     old.many([("SET", "noise", "x" * 50_000)] * 40)
     node("SET", "order", 1)
     for _ in range(2):
-        assert "--replace" in starter.run("vencejo", "import", f"redis://{starter.host}:{OLD}", check=False)
+        assert "--replace" in cluster.run("vencejo", "import", f"redis://{cluster.host}:{OLD}", check=False)
         assert node("GET", "order") and 0 < node("TTL", "session") <= 900
 
 
-def files_of_a_cluster(starter):
-    starter.serve()
-    cluster, backup = Cluster(starter), starter.folder / "backup"
+def files_of_a_cluster(cluster):
+    cluster.serve()
+    shards, backup = RedisCluster(cluster), cluster.folder / "backup"
     backup.mkdir()
-    for master in cluster.masters:
+    for master in shards.masters:
         master("SAVE")
-        (starter.folder / f"{master.port}/dump.rdb").rename(backup / f"{master.port}.rdb")
-    assert Move(starter, "import", backup).result()["complete"]
-    cluster.expect_in(Client(starter, NODE))
+        (cluster.folder / f"{master.port}/dump.rdb").rename(backup / f"{master.port}.rdb")
+    assert Move(cluster, "import", backup).result()["complete"]
+    shards.expect_in(Client(cluster, NODE))
 
 
-def part_of_an_aof(starter):
-    starter.serve()
-    start_server(starter, OLD, "--appendonly", "yes")("SET", "a", 1)
-    (part,) = starter.folder.rglob("*.incr.aof")
-    assert "name its directory" in starter.run("vencejo", "import", part, check=False)
+def part_of_an_aof(cluster):
+    cluster.serve()
+    start_server(cluster, OLD, "--appendonly", "yes")("SET", "a", 1)
+    (part,) = cluster.folder.rglob("*.incr.aof")
+    assert "name its directory" in cluster.run("vencejo", "import", part, check=False)
 
 
-def changed_target(starter):
-    starter.serve()
-    old, node = start_server(starter), Client(starter, NODE)
+def changed_target(cluster):
+    cluster.serve()
+    old, node = start_server(cluster), Client(cluster, NODE)
     old.many([("MSET", "a", 1, "b", 2, "c", 3), ("SET", "d", 4, "EX", 9000)])
-    move = importing(starter).await_state()
+    move = importing(cluster).await_state()
     node.many([("DEL", "a"), ("SET", "b", "other"), ("PERSIST", "d"), ("SET", "e", 5)])
     result = move.stop()
     found = {row["key"]: row["kind"] for row in result["comparison"]["differences"]}
     assert not result["complete"] and found == {"a": "missing", "b": "value", "d": "deadline", "e": "extra"}, result
 
 
-def unaskable_source(starter):
-    starter.serve()
-    old = start_server(starter, OLD, "--appendonly", "yes")
+def unaskable_source(cluster):
+    cluster.serve()
+    old = start_server(cluster, OLD, "--appendonly", "yes")
     old.many([("MSET", "a", 1, "b", 2), ("SAVE",)])
     old("ACL", "SETUSER", "mover", "on", ">word", "+psync", "+replconf", "+ping", "+info")
-    said = starter.run(PROGRAM, "import", f"redis://mover:word@{starter.host}:{OLD}", "--until-idle", "0")
+    said = cluster.run(PROGRAM, "import", f"redis://mover:word@{cluster.host}:{OLD}", "--until-idle", "0")
     assert "2 keys on both sides" in said and "not checked: values and deadlines" in said, said
-    said = starter.run(PROGRAM, "import", f"{OLD}/dump.rdb", "--replace")
+    said = cluster.run(PROGRAM, "import", f"{OLD}/dump.rdb", "--replace")
     assert "values and deadlines of 2 keys" in said and "not checked: what the old server" in said, said
-    said = starter.run(PROGRAM, "import", f"{OLD}/appendonlydir", "--replace")
+    said = cluster.run(PROGRAM, "import", f"{OLD}/appendonlydir", "--replace")
     assert "not checked: counts, values and deadlines" in said, said
 
 
-def database_in_url(starter):
-    starter.serve()
-    old, node = start_server(starter), Client(starter, NODE)
+def database_in_url(cluster):
+    cluster.serve()
+    old, node = start_server(cluster), Client(cluster, NODE)
     old("SET", "theirs", 1)
     node("SET", "ours", 1)
-    server, ours = f"redis://{starter.host}:{OLD}", f"{starter.host}:{NODE}"
+    server, ours = f"redis://{cluster.host}:{OLD}", f"{cluster.host}:{NODE}"
     for arguments in (
         ("export", "--follow", server + "/2", "--replace"),
         ("export", "--follow", server + "/0", "--replace"),
@@ -232,35 +232,35 @@ def database_in_url(starter):
         ("import", server + "?db=2", "--replace"),
         ("import", server, "--to", ours + "/2", "--replace"),
     ):
-        assert "names database" in starter.run(PROGRAM, *arguments, check=False), arguments
+        assert "names database" in cluster.run(PROGRAM, *arguments, check=False), arguments
     assert (old("KEYS", "*"), node("KEYS", "*")) == ([b"theirs"], [b"ours"])
 
 
-def expiring_export(starter):
+def expiring_export(cluster):
     """Ten keys expire each second, for longer than this waits."""
-    starter.serve()
-    old, node = start_server(starter), Client(starter, NODE)
+    cluster.serve()
+    old, node = start_server(cluster), Client(cluster, NODE)
     node.many(("SET", f"session:{n}", n, "PX", 100 * n) for n in range(1, 1200))
-    move = Move(starter, "export", "--follow", f"redis://{starter.host}:{OLD}").await_state("equal")
+    move = Move(cluster, "export", "--follow", f"redis://{cluster.host}:{OLD}").await_state("equal")
     node("SET", "last", "write")
     assert move.finish()["sampled"] > 100 and old("GET", "last") == b"write"
     with repeating(lambda: node.many([("INCR", "session:1199"), ("LPUSH", time.time(), 1)]), 0.005):
-        result = Move(starter, "export", "out.rdb").result()
+        result = Move(cluster, "export", "out.rdb").result()
     assert result["complete"] and result["comparison"]["sampled"] > 100, result
 
 
-class Cluster:
+class RedisCluster:
     """Three masters with 300 strings, and perhaps a replica of the first."""
 
-    def __init__(self, starter, *options, replicas=0, **login):
+    def __init__(self, cluster, *options, replicas=0, **login):
         options = ["--cluster-enabled", "yes", "--cluster-node-timeout", "1000", *options]
-        options += ["--bind-source-addr", starter.host, "--cluster-announce-ip", starter.host]
-        self.servers = [start_server(starter, OLD + n, *options, **login) for n in range(3 + replicas)]
+        options += ["--bind-source-addr", cluster.host, "--cluster-announce-ip", cluster.host]
+        self.servers = [start_server(cluster, OLD + n, *options, **login) for n in range(3 + replicas)]
         self.masters = self.servers[:3]
         for epoch, (master, share) in enumerate(zip(self.masters, SHARES), 1):
             master.many([("CLUSTER", "ADDSLOTSRANGE", *share), ("CLUSTER", "SET-CONFIG-EPOCH", epoch)])
         for server in self.servers[1:]:
-            server("CLUSTER", "MEET", starter.host, OLD)
+            server("CLUSTER", "MEET", cluster.host, OLD)
         for server in self.servers:
             until(lambda server=server: b"cluster_state:ok" in server("CLUSTER", "INFO"))
         for replica in self.servers[3:]:
@@ -283,16 +283,16 @@ class Cluster:
         assert found == wanted, [(key, found.get(key)) for key in found | wanted if found.get(key) != wanted.get(key)]
 
 
-def whole_cluster(starter):
-    starter.serve()
-    cluster, node = Cluster(starter, "--requirepass", "word", password="word"), Client(starter, NODE)
-    move = importing(starter, OLD + 1, ":word@").await_state()
-    cluster.masters[0]("FLUSHALL")
-    for master in cluster.masters:
+def whole_cluster(cluster):
+    cluster.serve()
+    shards, node = RedisCluster(cluster, "--requirepass", "word", password="word"), Client(cluster, NODE)
+    move = importing(cluster, OLD + 1, ":word@").await_state()
+    shards.masters[0]("FLUSHALL")
+    for master in shards.masters:
         master("FUNCTION", "LOAD", LIBRARY)
-    cluster.master("after")("SET", "after", 1, "PXAT", 4102444800000)
+    shards.master("after")("SET", "after", 1, "PXAT", 4102444800000)
     comparison = move.finish()
-    cluster.expect_in(node)
+    shards.expect_in(node)
     assert comparison["sampled"] == node("DBSIZE") > 150 and not comparison["not_checked"], comparison
     assert len(move.lines[-1]["masters"]) == 3 and node("FCALL", "seven", 0) == 7
     assert node("PEXPIRETIME", "after") == 4102444800000
@@ -302,74 +302,74 @@ def snapshots(server):
     return int(server("INFO", "stats").split(b"sync_full:")[1].split()[0])
 
 
-def resumed_cluster(starter):
+def resumed_cluster(cluster):
     """After a kill, two masters resume. The third has lost its backlog, and one of its keys."""
-    starter.serve(keys_partitions=2)
-    cluster, node = Cluster(starter, "--repl-backlog-size", "16384"), Client(starter, NODE)
-    halt(importing(starter).await_state().process)
-    cluster.count()
-    third = cluster.masters[2]
+    cluster.serve(keys_partitions=2)
+    shards, node = RedisCluster(cluster, "--repl-backlog-size", "16384"), Client(cluster, NODE)
+    halt(importing(cluster).await_state().process)
+    shards.count()
+    third = shards.masters[2]
     key = third("RANDOMKEY")
     third.many([("SET", key, "x" * 50_000)] * 40 + [("DEL", key)])
-    importing(starter, options=["--replace"]).await_state().finish()
-    cluster.expect_in(node)
-    assert [snapshots(master) for master in cluster.masters] == [1, 1, 2]
+    importing(cluster, options=["--replace"]).await_state().finish()
+    shards.expect_in(node)
+    assert [snapshots(master) for master in shards.masters] == [1, 1, 2]
 
 
-def cluster_failover(starter):
+def cluster_failover(cluster):
     """The import is given the address of a replica, which later takes over from its dead master."""
-    starter.serve()
-    cluster, node = Cluster(starter, replicas=1), Client(starter, NODE)
-    replica = cluster.servers[3]
-    move = importing(starter, replica.port).await_state()
-    cluster.count()
-    until(lambda: replica("DBSIZE") == cluster.masters[0]("DBSIZE"))
-    halt(cluster.masters[0].process)
-    cluster.masters[0] = replica
+    cluster.serve()
+    shards, node = RedisCluster(cluster, replicas=1), Client(cluster, NODE)
+    replica = shards.servers[3]
+    move = importing(cluster, replica.port).await_state()
+    shards.count()
+    until(lambda: replica("DBSIZE") == shards.masters[0]("DBSIZE"))
+    halt(shards.masters[0].process)
+    shards.masters[0] = replica
     until(lambda: replica("ROLE")[0] == b"master")
-    for master in cluster.masters:
+    for master in shards.masters:
         until(lambda master=master: master("CLUSTER", "SLOTS") and b"cluster_state:ok" in master("CLUSTER", "INFO"))
-    cluster.count()
+    shards.count()
     until(lambda: b"connected_slaves:1" in replica("INFO", "replication"))
     move.finish()
-    cluster.expect_in(node)
+    shards.expect_in(node)
 
 
-def lost_node(starter):
-    starter.serve(nodes=3)
-    cluster = Cluster(starter)
-    move = importing(starter).await_state()
-    with repeating(cluster.count, 0.01):
+def lost_node(cluster):
+    cluster.serve(nodes=3)
+    shards = RedisCluster(cluster)
+    move = importing(cluster).await_state()
+    with repeating(shards.count, 0.01):
         time.sleep(0.5)
-        halt(starter.nodes[0])
+        halt(cluster.nodes[0])
         time.sleep(1)
     move.finish()
-    cluster.expect_in(Client(starter, NODE + 1))
+    shards.expect_in(Client(cluster, NODE + 1))
 
 
-def moving_slots(starter):
-    starter.serve()
-    cluster, node = Cluster(starter), Client(starter, NODE)
-    giver, taker = cluster.masters[:2]
+def moving_slots(cluster):
+    cluster.serve()
+    shards, node = RedisCluster(cluster), Client(cluster, NODE)
+    giver, taker = shards.masters[:2]
     slot, name = key_slot(giver("RANDOMKEY")), taker("CLUSTER", "MYID")
-    move = importing(starter).await_state()
+    move = importing(cluster).await_state()
     taker("CLUSTER", "SETSLOT", slot, "IMPORTING", giver("CLUSTER", "MYID"))
     giver("CLUSTER", "SETSLOT", slot, "MIGRATING", name)
-    giver("MIGRATE", starter.host, taker.port, "", 0, 9000, "KEYS", *giver("CLUSTER", "GETKEYSINSLOT", slot, 999))
+    giver("MIGRATE", cluster.host, taker.port, "", 0, 9000, "KEYS", *giver("CLUSTER", "GETKEYSINSLOT", slot, 999))
     assert "slots of the Redis Cluster are moving" in move.result()["error"]
-    said = starter.run(PROGRAM, "import", f"redis://{starter.host}:{OLD}", check=False)
+    said = cluster.run(PROGRAM, "import", f"redis://{cluster.host}:{OLD}", check=False)
     assert f"slot {slot} is open" in said, said
 
     def assign(slot):
-        for master in taker, giver, cluster.masters[2]:
+        for master in taker, giver, shards.masters[2]:
             master("CLUSTER", "SETSLOT", slot, "NODE", name)
 
     assign(slot)
-    importing(starter, options=["--replace"]).await_state().finish()
-    cluster.expect_in(node)
+    importing(cluster, options=["--replace"]).await_state().finish()
+    shards.expect_in(node)
     # A slot without keys moves without a trace in the replication streams.
     node("FLUSHALL")
-    move = importing(starter).await_state()
+    move = importing(cluster).await_state()
     empty = next(number for number in range(99) if number != slot and not giver("CLUSTER", "COUNTKEYSINSLOT", number))
     taker("CLUSTER", "SETSLOT", empty, "IMPORTING", giver("CLUSTER", "MYID"))
     assign(empty)
@@ -380,4 +380,4 @@ if __name__ == "__main__":
     drills = [renewed_keys, busy_source, changed_target, unaskable_source, database_in_url, expiring_export]
     drills += [lost_terminal, unfinished_import, used_copy, files_of_a_cluster, part_of_an_aof]
     drills += [whole_cluster, resumed_cluster, cluster_failover, lost_node, moving_slots]
-    main({drill.__name__: (drill, Starter) for drill in drills})
+    main({drill.__name__: (drill, Cluster) for drill in drills})

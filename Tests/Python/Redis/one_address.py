@@ -16,7 +16,7 @@ from redis.backoff import ConstantBackoff, NoBackoff
 from redis.retry import Retry
 
 from ..harness.balancer import HAPROXY, haproxy_sample
-from ..harness.nodes import PROGRAM, Starter, main
+from ..harness.cluster import PROGRAM, Cluster, main
 from ..harness.waiting import until
 
 NODES = ["n1", "n2", "n3"]
@@ -28,7 +28,7 @@ def port(usual, name):
     return usual + 10 * NODES.index(name)
 
 
-class Site(Starter):
+class Site(Cluster):
     """Three nodes, and a balancer with a loopback address of its own."""
 
     def __init__(self):

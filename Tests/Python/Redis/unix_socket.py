@@ -6,16 +6,16 @@ import stat
 import redis
 
 from ..harness.checkout import ROOT
-from ..harness.nodes import Starter, main
+from ..harness.cluster import Cluster, main
 from ..harness.processes import halt
 
 
-def serves(starter):
-    path = starter.folder / "redis.sock"
-    text = starter.base.read_text().replace('id = "n1"\n', f'id = "n1"\nresp_socket = "{path}"\n')
-    starter.base = starter.folder / "base.toml"
-    starter.base.write_text(text)
-    starter.serve(resp_socket_mode="660", resp_password="a-password-of-the-tests")
+def serves(cluster):
+    path = cluster.folder / "redis.sock"
+    text = cluster.base.read_text().replace('id = "n1"\n', f'id = "n1"\nresp_socket = "{path}"\n')
+    cluster.base = cluster.folder / "base.toml"
+    cluster.base.write_text(text)
+    cluster.serve(resp_socket_mode="660", resp_password="a-password-of-the-tests")
     assert stat.S_IMODE(path.stat().st_mode) == 0o660
     try:
         redis.Redis(unix_socket_path=str(path)).get("a")
@@ -25,12 +25,12 @@ def serves(starter):
     client = redis.Redis(unix_socket_path=str(path), password="a-password-of-the-tests")
     assert client.set("a", 1) and client.client_info()["addr"] == f"{path}:0"
     # A killed node leaves the file behind, and one that exits removes it.
-    halt(starter.nodes[0])
-    starter.serve()
+    halt(cluster.nodes[0])
+    cluster.serve()
     assert client.get("a") == b"1"
     client.close()
-    starter.nodes[0].terminate()
-    assert starter.nodes[0].wait(60) == 0 and not path.exists()
+    cluster.nodes[0].terminate()
+    assert cluster.nodes[0].wait(60) == 0 and not path.exists()
 
 
 def has_a_place_under_systemd(_):
@@ -40,4 +40,4 @@ def has_a_place_under_systemd(_):
     assert unit["RuntimeDirectoryPreserve"] == "yes", "a node that stops would remove the others' sockets"
 
 
-main({test.__name__: (test, Starter) for test in (serves, has_a_place_under_systemd)})
+main({test.__name__: (test, Cluster) for test in (serves, has_a_place_under_systemd)})

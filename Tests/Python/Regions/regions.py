@@ -14,7 +14,7 @@ from http.client import HTTPConnection
 import redis
 
 from ..harness.checkout import ROOT
-from ..harness.nodes import PROGRAM, SkippedError, main
+from ..harness.cluster import PROGRAM, SkippedError, main
 from ..harness.processes import running
 from ..harness.region import SECRET, Region, until
 

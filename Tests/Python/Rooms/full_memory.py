@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 
-from ..harness.nodes import API_KEY, PROGRAM, Starter
+from ..harness.cluster import API_KEY, PROGRAM, Cluster
 from ..harness.processes import halt
 from ..harness.waiting import until
 
@@ -34,7 +34,7 @@ def set_key(number: int) -> list[str]:
     return ["SET", f"key:{number}", VALUE]
 
 
-class Cluster(Starter):
+class Filler(Cluster):
     def start_node(self, index: int) -> None:
         limit = f"--as={int(sys.argv[2]) << 20}"
         self.nodes[index] = self.spawn("prlimit", limit, PROGRAM, "serve", "--node", f"n{index + 1}")
@@ -128,7 +128,7 @@ class Cluster(Starter):
         self.retry(partial(self.check_service, rooms, keys))
 
 
-def drill(cluster: Cluster) -> None:
+def drill(cluster: Filler) -> None:
     shipped, cluster.base = cluster.base.read_text(), cluster.folder / "base.toml"
     cluster.base.write_text(shipped.replace("store_redis_publishes = false", "store_redis_publishes = true"))
     cluster.serve(nodes=3, auth_api_key=API_KEY, cluster_partitions=64, cluster_threads=2)
@@ -155,7 +155,7 @@ def drill(cluster: Cluster) -> None:
 
 
 began = time.monotonic()
-with Cluster() as nodes:
+with Filler() as nodes:
     try:
         drill(nodes)
     except BaseException:

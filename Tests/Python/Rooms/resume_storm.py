@@ -21,7 +21,7 @@ import sys
 import time
 from collections import Counter
 
-from ..harness.nodes import API_KEY, Starter
+from ..harness.cluster import API_KEY, Cluster
 from ..harness.processes import halt
 
 UPGRADE = (
@@ -199,56 +199,56 @@ def processor_time(processes):
     return ticks / os.sysconf("SC_CLK_TCK")
 
 
-def fill(starter, clients):
+def fill(cluster, clients):
     """Has the clients join their rooms at the first node, and miss a message in each. Returns the rooms' epochs."""
     epochs, step = {}, max(1, 10_000 // len(clients[0].rooms))
     for client in clients:
         client.prepare(8000, None)
     for start in range(0, len(clients), step):
-        epochs |= Crowd(starter.host, clients[start : start + step], missed=0).run(60).epochs
+        epochs |= Crowd(cluster.host, clients[start : start + step], missed=0).run(60).epochs
     names = [room.decode() for room in epochs]
     for start in range(0, len(names), 500):
-        reply = starter.call_api("broadcast", channels=names[start : start + 500], data={"missed": "x" * 100})
+        reply = cluster.call_api("broadcast", channels=names[start : start + 500], data={"missed": "x" * 100})
         assert all("result" in row for row in reply["result"]["responses"]), reply
     return epochs
 
 
-def await_owners(starter, port):
+def await_owners(cluster, port):
     probe = Client([b"probe:%d" % number for number in range(400)])
     probe.prepare(port, None)
-    Crowd(starter.host, [probe], missed=0).run(120)
+    Crowd(cluster.host, [probe], missed=0).run(120)
 
 
-def storm(starter, count, rooms, members=20):
-    starter.configure(LONG_TIMERS if IS_PATIENT else "")
-    starter.environment.update(VENCEJO_ADMIN_HOST=starter.host, VENCEJO_AUTH_API_KEY=API_KEY)
-    starter.environment.update(VENCEJO_LOG_MIN_FREE_DISK="0")
+def storm(cluster, count, rooms, members=20):
+    cluster.configure(LONG_TIMERS if IS_PATIENT else "")
+    cluster.environment.update(VENCEJO_ADMIN_HOST=cluster.host, VENCEJO_AUTH_API_KEY=API_KEY)
+    cluster.environment.update(VENCEJO_LOG_MIN_FREE_DISK="0")
     for index in range(3):
-        starter.start_node(index)
+        cluster.start_node(index)
     for index in range(3):
-        starter.await_ready(index)
+        cluster.await_ready(index)
     clients = [Client(rooms_of(number, count, rooms, members)) for number in range(count)]
-    epochs = fill(starter, clients)
+    epochs = fill(cluster, clients)
     random.Random(1).shuffle(clients)
     for number, client in enumerate(clients):
         client.prepare(8010 + 10 * (number % 2), epochs)
 
-    survivors = [starter.nodes[1], starter.nodes[2]]
-    logged, spent, own = len(starter.log()), processor_time(survivors), time.process_time()
+    survivors = [cluster.nodes[1], cluster.nodes[2]]
+    logged, spent, own = len(cluster.log()), processor_time(survivors), time.process_time()
     began = time.monotonic()
-    halt(starter.nodes[0])
+    halt(cluster.nodes[0])
     for client in clients:
         client.socket.close()
     for port in (8010, 8020) if IS_PATIENT else ():
-        await_owners(starter, port)
-    crowd = Crowd(starter.host, clients, missed=1).run(180)
+        await_owners(cluster, port)
+    crowd = Crowd(cluster.host, clients, missed=1).run(180)
     print(
         f"{count} clients with {rooms} rooms each ({len(epochs)} rooms) resumed in {time.monotonic() - began:.1f} s;",
         f"slowest reply {crowd.slowest:.1f} s; processor time {processor_time(survivors) - spent:.1f} s in the nodes",
         f"and {time.process_time() - own:.1f} s in the clients; load average {os.getloadavg()[0]:.1f};",
         f"errors {dict(crowd.errors)}; reconnects {dict(crowd.reconnects)}",
     )
-    suspicions = [line for line in starter.log()[logged:].splitlines() if "suspect" in line and "n1" not in line]
+    suspicions = [line for line in cluster.log()[logged:].splitlines() if "suspect" in line and "n1" not in line]
     if IS_PATIENT:
         # The patience of gossip has not been raised.
         suspicions = [line for line in suspicions if "gossip" not in line]
@@ -258,6 +258,6 @@ def storm(starter, count, rooms, members=20):
 
 if __name__ == "__main__":
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-    with Starter() as scratch:
+    with Cluster() as scratch:
         storm(scratch, *(int(word) for word in sys.argv[2:] if word != "--patient"))
     print("passed")

@@ -12,7 +12,7 @@ import sys
 import time
 from pathlib import Path
 
-from ..harness.nodes import API_KEY, Starter
+from ..harness.cluster import API_KEY, Cluster
 from ..harness.processes import halt
 from ..harness.waiting import until
 
@@ -20,8 +20,8 @@ BYTES_MAX = 300
 WINDOW = 500
 
 
-def publish(starter: Starter, numbers: range) -> None:
-    with socket.create_connection((starter.host, 6379), timeout=120) as link:
+def publish(cluster: Cluster, numbers: range) -> None:
+    with socket.create_connection((cluster.host, 6379), timeout=120) as link:
         replies = link.makefile("rb")
         for start in range(0, len(numbers), WINDOW):
             part = numbers[start : start + WINDOW]
@@ -31,51 +31,51 @@ def publish(starter: Starter, numbers: range) -> None:
                 assert reply.startswith(b":"), reply
 
 
-def history(starter: Starter, number: int) -> list:
-    return starter.call_api("history", channel=f"user:{number:08d}", limit=10).get("result", {}).get("publications", [])
+def history(cluster: Cluster, number: int) -> list:
+    return cluster.call_api("history", channel=f"user:{number:08d}", limit=10).get("result", {}).get("publications", [])
 
 
-def restart(starter: Starter) -> None:
-    for process in starter.nodes.values():
+def restart(cluster: Cluster) -> None:
+    for process in cluster.nodes.values():
         halt(process)
-    for index in starter.nodes:
-        starter.start_node(index)
-    for index in starter.nodes:
-        starter.await_ready(index)
+    for index in cluster.nodes:
+        cluster.start_node(index)
+    for index in cluster.nodes:
+        cluster.await_ready(index)
 
 
-def figures(starter: Starter, name: str) -> list[int]:
-    texts = [Path(f"/proc/{process.pid}/status").read_text() for process in starter.nodes.values()]
+def figures(cluster: Cluster, name: str) -> list[int]:
+    texts = [Path(f"/proc/{process.pid}/status").read_text() for process in cluster.nodes.values()]
     return [int(re.search(rf"{name}:\s+(\d+)", text)[1]) << 10 for text in texts]
 
 
-def settled(starter: Starter) -> list[int]:
+def settled(cluster: Cluster) -> list[int]:
     """Waits until the nodes have returned their spare memory. Leaves out the program's pages, which come and go."""
-    lowest, steady = figures(starter, "RssAnon"), 0
+    lowest, steady = figures(cluster, "RssAnon"), 0
     while steady < 12:
         time.sleep(1)
-        now = figures(starter, "RssAnon")
+        now = figures(cluster, "RssAnon")
         steady = 0 if sum(now) < sum(lowest) - (1 << 20) else steady + 1
         lowest = list(map(min, lowest, now))
     return lowest
 
 
 def measure(nodes: int, rooms: int) -> dict[str, list[int]]:
-    with Starter() as starter:
-        starter.serve(
+    with Cluster() as cluster:
+        cluster.serve(
             '[[namespace]]\nprefix = "user:"\nanonymous_publish = true\nstore_redis_publishes = true',
             nodes=nodes,
             auth_api_key=API_KEY,
             cluster_partitions=16,
             log_cache_size="8MiB",
         )
-        publish(starter, range(rooms))
-        sizes = {"after publishing": settled(starter), "peak while publishing": figures(starter, "VmHWM")}
-        restart(starter)
+        publish(cluster, range(rooms))
+        sizes = {"after publishing": settled(cluster), "peak while publishing": figures(cluster, "VmHWM")}
+        restart(cluster)
         # Each partition has replayed its log once it answers.
         for number in [*range(100), rooms - 1]:
-            until(lambda number=number: len(history(starter, number)) == 1, f"the message of room {number}")
-        sizes |= {"after a restart": settled(starter), "peak of a restart": figures(starter, "VmHWM")}
+            until(lambda number=number: len(history(cluster, number)) == 1, f"the message of room {number}")
+        sizes |= {"after a restart": settled(cluster), "peak of a restart": figures(cluster, "VmHWM")}
     print(f"{rooms} rooms, in MiB:", {name: [size >> 20 for size in sizes[name]] for name in sizes}, flush=True)
     return sizes
 

@@ -16,7 +16,7 @@ import httpx
 import jwt
 from durable_streams import DurableStream, DurableStreamError, stream
 
-from ..harness.nodes import API_KEY, SECRET, SkippedError, Starter, main
+from ..harness.cluster import API_KEY, SECRET, Cluster, SkippedError, main
 from ..harness.waiting import until
 
 KEY, CLOSE, TEXT = {"X-API-Key": API_KEY}, {"Stream-Closed": "true"}, {"Content-Type": "text/plain"}
@@ -24,9 +24,9 @@ NEXT = "stream-next-offset"
 HTTP = httpx.Client(timeout=60)
 
 
-class Node:
-    def __init__(self, starter, index=0):
-        self.base = f"http://{starter.host}:{8000 + 10 * index}"
+class Gateway:
+    def __init__(self, cluster, index=0):
+        self.base = f"http://{cluster.host}:{8000 + 10 * index}"
 
     def url(self, room):
         return f"{self.base}/streams/{room}"
@@ -89,10 +89,10 @@ def in_any_mode(node):
     assert handle.stream(offset=offsets[1], live=False).read_json() == messages[1:]
 
 
-def protocol(starter):
+def protocol(cluster):
     short = '[[namespace]]\nprefix = "short"\nclass = "guaranteed"\nanonymous_subscribe = true\nretention.count = 2'
-    starter.serve(short, auth_api_key=API_KEY, gateway_protect_streams="false")
-    node = Node(starter)
+    cluster.serve(short, auth_api_key=API_KEY, gateway_protect_streams="false")
+    node = Gateway(cluster)
     in_any_mode(node)
     assert [HTTP.get(node.base + path).status_code for path in ("/", "/demo.json")] == [404, 404], "serve has no demo"
     module = HTTP.get(node.base + "/outbox.js")
@@ -166,13 +166,13 @@ class Hook(BaseHTTPRequestHandler):
         pass
 
 
-def access(starter):
-    backend = ThreadingHTTPServer((starter.host, 0), Hook)
+def access(cluster):
+    backend = ThreadingHTTPServer((cluster.host, 0), Hook)
     background(backend.serve_forever)
     hooks = "\n".join(
         f'{name}_url = "http://localhost:{backend.server_port}/{name}"' for name in ("subscribe", "publish")
     )
-    starter.serve(
+    cluster.serve(
         f'[[namespace]]\nprefix = "hooked"\nclass = "guaranteed"\nanonymous_subscribe = true\n{hooks}',
         '[[namespace]]\nprefix = "staff"\nclass = "guaranteed"\nsubscribe_roles = ["*"]\npublish_roles = ["*"]',
         '[auth]\norigins = ["https://shop.test"]',
@@ -182,7 +182,7 @@ def access(starter):
         gateway_strict_streams="true",
         limits_connections_per_address=1,
     )
-    node, ann, bob = Node(starter), user("ann"), user("bob")
+    node, ann, bob = Gateway(cluster), user("ann"), user("bob")
     for row in [
         (404, "GET", "open"),
         (404, "POST", "open", "1"),
@@ -217,13 +217,13 @@ def access(starter):
     for _ in range(3):
         node.expect(200, "GET", poll, None, address)
     assert not revoked.done()
-    starter.run("vencejo", "revoke", "bob")
+    cluster.run("vencejo", "revoke", "bob")
     revoked.result(60)
     node.events("staff", user("eva", exp=int(time.time()) + 8)).result(60)
 
 
-def like_other_clients(starter):
-    starter.serve(
+def like_other_clients(cluster):
+    cluster.serve(
         '[[namespace]]\nprefix = "hall"\npresence = true\npublish_rate = 1\npublish_burst = 3\n'
         'subscribe_roles = ["*"]\npublish_roles = ["*"]',
         auth_api_key=API_KEY,
@@ -231,7 +231,7 @@ def like_other_clients(starter):
         limits_close_timeout="100ms",
         limits_socket_send_buffer="4KiB",
     )
-    node, ann = Node(starter), user("ann")
+    node, ann = Gateway(cluster), user("ann")
     node.expect(413, "POST", "hall", "[1,2,3,4]", ann)
     node.expect(204, "POST", "hall", "[1,2,3]", ann)
 
@@ -249,36 +249,36 @@ def like_other_clients(starter):
     node.expect(201, "PUT", "large", "x" * 60_000 + "end", TEXT | KEY)
     with socket.socket() as slow:
         slow.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-        slow.connect((starter.host, 8000))
+        slow.connect((cluster.host, 8000))
         slow.sendall(b"GET /streams/large HTTP/1.0\r\n\r\n")
         slow.recv(1)
         time.sleep(0.3)  # longer than close_timeout
         assert slow.makefile("rb").read().endswith(b"end")
 
 
-def restore(starter):
-    starter.serve(auth_api_key=API_KEY)
-    node, rooms = Node(starter), {"closed": "a", "reused": "b", "empty": ""}
+def restore(cluster):
+    cluster.serve(auth_api_key=API_KEY)
+    node, rooms = Gateway(cluster), {"closed": "a", "reused": "b", "empty": ""}
     options = TEXT | KEY | {"Stream-TTL": "3600"}
     for room, text in rooms.items():
         node.expect(201, "PUT", room, text, options | CLOSE)
     node.api("publish", channel="closed", data="after the end")
-    starter.run("vencejo", "backup", "--to", ".")
+    cluster.run("vencejo", "backup", "--to", ".")
     for room in rooms:
         node.expect(204, "DELETE", room, None, KEY)
     node.expect(201, "PUT", "reused", "new", options)
     for _ in range(2):
-        starter.run("vencejo", "restore", *starter.folder.glob("*.backup"), "--rooms", "*")
+        cluster.run("vencejo", "restore", *cluster.folder.glob("*.backup"), "--rooms", "*")
         for room, text, closed in ("closed", "a", "true"), ("empty", "", "true"), ("reused", "newb", None):
             head = node.expect(200, "HEAD", room).headers
             found = (node.ask("GET", room).text, head.get("stream-closed"), head["content-type"], head["stream-ttl"])
             assert found == (text, closed, "text/plain", "3600"), (room, found)
 
 
-def failover(starter):
+def failover(cluster):
     """Each node is killed or drained once, so the room's owner fails whichever node that is."""
-    starter.serve(nodes=3)
-    nodes = [Node(starter, index) for index in range(3)]
+    cluster.serve(nodes=3)
+    nodes = [Gateway(cluster, index) for index in range(3)]
 
     def follow(live, first):
         received, offset = [], "-1"
@@ -324,28 +324,28 @@ def failover(starter):
     writer = background(produce)
     for index, stop in enumerate(["kill", "kill", "terminate"]):
         progress()
-        getattr(starter.nodes[index], stop)()
-        starter.nodes[index].wait(60)
+        getattr(cluster.nodes[index], stop)()
+        cluster.nodes[index].wait(60)
         progress()
         if stop == "kill":
-            starter.start_node(index)
-            starter.await_url(nodes[index].url("other"), starter.nodes[index])
+            cluster.start_node(index)
+            cluster.await_url(nodes[index].url("other"), cluster.nodes[index])
     is_over.set()
     writer.result(60)
     for reader in readers:
         assert reader.result(60) == [*sent, "end"]
 
 
-def redis_mode(starter):
+def redis_mode(cluster):
     if not shutil.which("redis-server"):
         raise SkippedError("needs redis-server")
-    starter.spawn("redis-server", "--bind", starter.host, "--port", "6390", "--save", "")
-    url = f"redis://{starter.host}:6390"
-    starter.serve(cluster_mode="cluster", cluster_backplane="redis", redis_url=url, auth_api_key=API_KEY)
-    node = Node(starter)
+    cluster.spawn("redis-server", "--bind", cluster.host, "--port", "6390", "--save", "")
+    url = f"redis://{cluster.host}:6390"
+    cluster.serve(cluster_mode="cluster", cluster_backplane="redis", redis_url=url, auth_api_key=API_KEY)
+    node = Gateway(cluster)
     until(lambda: node.ask("HEAD", "a").status_code == 200)
     in_any_mode(node)
     assert "Redis mode" in node.expect(501, "POST", "a", "1", producer(0, 0)).text
 
 
-main({test.__name__: (test, Starter) for test in (failover, protocol, access, like_other_clients, restore, redis_mode)})
+main({test.__name__: (test, Cluster) for test in (failover, protocol, access, like_other_clients, restore, redis_mode)})

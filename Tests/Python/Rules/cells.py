@@ -14,7 +14,7 @@ import jwt
 import redis
 
 from ..harness.clients import exchange
-from ..harness.nodes import API_KEY, SECRET, Starter
+from ..harness.cluster import API_KEY, SECRET, Cluster
 from ..harness.waiting import until
 from .ways import APPS, GATEWAY, PATIENCE, REDIS, Outbox, Redis, Refusal, ServerAPI
 
@@ -50,7 +50,7 @@ def toml(kind, **settings):
     return f"[[{kind}]]\n" + "".join(f"{name} = {json.dumps(value)}\n" for name, value in settings.items())
 
 
-class Site(Starter):
+class Site(Cluster):
     """The nodes of all cells whose rules need the same settings, and the backend behind their hooks.
 
     Clients connect to the first node. In a cluster and in Redis mode, operators and backends use the last one.

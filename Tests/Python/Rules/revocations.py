@@ -10,16 +10,16 @@ from select import select
 import jwt
 from websockets.sync.client import connect
 
-from ..harness.nodes import SECRET, Starter, main
+from ..harness.cluster import SECRET, Cluster, main
 from ..harness.waiting import until
 
 
-def burst(starter):
+def burst(cluster):
     """The clients' node extends each revocation to a postdated token. No retry by the operator's node may undo that."""
-    starter.serve(nodes=3, auth_token_secret=SECRET)
+    cluster.serve(nodes=3, auth_token_secret=SECRET)
 
     def request(port, method, path, headers=()):
-        link = HTTPConnection(starter.host, port, timeout=30)
+        link = HTTPConnection(cluster.host, port, timeout=30)
         link.request(method, path, headers=dict(headers))
         return link
 
@@ -32,12 +32,12 @@ def burst(starter):
         tokens = [jwt.encode({"sub": user, "iat": int(time.time()) + 3600}, SECRET) for user in users]
         with ExitStack() as stack:
             for token in tokens:
-                stack.enter_context(connect(f"ws://{starter.host}:{8000 + 10 * clients}/ws?token={token}"))
+                stack.enter_context(connect(f"ws://{cluster.host}:{8000 + 10 * clients}/ws?token={token}"))
             links = [request(9000 + 10 * operator, "POST", f"/revoke?user={user}") for user in users]
             sockets = [link.sock for link in links]
             # Short pauses let a node ask again before the leader's reply to its first request has arrived.
             while len(select(sockets, [], [], 0)[0]) < len(sockets):
-                node = random.choice(starter.nodes)
+                node = random.choice(cluster.nodes)
                 node.send_signal(signal.SIGSTOP)
                 time.sleep(random.uniform(0, 0.12))
                 node.send_signal(signal.SIGCONT)
@@ -45,4 +45,4 @@ def burst(starter):
             until(lambda: all(map(is_refused, tokens)), "the tokens to be refused", 20)
 
 
-main({"burst": (burst, Starter)})
+main({"burst": (burst, Cluster)})

@@ -73,7 +73,7 @@ class Server:
             connection.disconnect()
 
 
-class Cluster:
+class RedisCluster:
     def __init__(self, program: str, root: Path) -> None:
         self.program, self.root = program, root
         self.servers: list[Server] = []

@@ -18,7 +18,7 @@ from typing import Any
 import websockets
 from redis.crc import key_slot
 
-from .redis_lab import Cluster, Nodes, Server, until
+from .redis_lab import Nodes, RedisCluster, Server, until
 
 VENCEJO, REDIS, SCENARIO = sys.argv[1:]
 STORED = [f"room{number}" for number in range(6)]
@@ -182,15 +182,15 @@ class Load:
             await self.check_room(room, is_lossless)
 
 
-async def start_cluster(root: Path) -> tuple[Cluster, list[tuple[Server, Server]], Nodes]:
-    cluster = Cluster(REDIS, root)
+async def start_cluster(root: Path) -> tuple[RedisCluster, list[tuple[Server, Server]], Nodes]:
+    cluster = RedisCluster(REDIS, root)
     shards = [await cluster.add_shard(16384 * index // 3, 16384 * (index + 1) // 3 - 1) for index in range(3)]
     await cluster.settle()
     # The seeds are replicas, so the nodes have to discover every master.
     return cluster, shards, Nodes(VENCEJO, root, "cluster", [replica for _, replica in shards], "wait_replicas = 1")
 
 
-async def migrate(cluster: Cluster, room: str, target: Server, load: Load | None = None) -> None:
+async def migrate(cluster: RedisCluster, room: str, target: Server, load: Load | None = None) -> None:
     """Moves a room's slot. With `load`, it stops at each stage until messages have got through."""
     number = slot(room)
     source = cluster.owner(number)
@@ -231,7 +231,7 @@ async def resharding(root: Path) -> None:
 
 async def round_trip(root: Path) -> None:
     """A room returns from a master that has lost its messages, while no node runs. Its consumer gets a gap."""
-    cluster = Cluster(REDIS, root)
+    cluster = RedisCluster(REDIS, root)
     home, _ = await cluster.add_shard(0, 16383)
     away, _ = await cluster.add_shard()
     await cluster.settle()
@@ -345,7 +345,7 @@ async def classes(root: Path) -> None:
 
 async def mistakes(root: Path) -> None:
     plain, empty = Server(REDIS, root, clustered=False), Server(REDIS, root, clustered=True)
-    whole, _ = await Cluster(REDIS, root).add_shard(0, 16383)
+    whole, _ = await RedisCluster(REDIS, root).add_shard(0, 16383)
     for topology, servers, code, status, doctor in (
         ("cluster", [plain], 1, "is not a Redis Cluster node", "is not a Redis Cluster node"),
         ("cluster", [empty], 1, "no assigned slots", "no working master"),

@@ -7,7 +7,7 @@ from urllib.parse import quote
 import cent
 import redis
 
-from ..harness.nodes import API_KEY, SECRET, Starter, main
+from ..harness.cluster import API_KEY, SECRET, Cluster, main
 from ..harness.tokens import sign
 from ..harness.waiting import until, until_equal
 from .page import CHAT, Backend, Page, events, hook, refusal, serve
@@ -18,10 +18,10 @@ FEED = (
 )
 
 
-def users(starter):
+def users(cluster):
     """A backend publishes in her name, and revokes her."""
-    api = serve(starter, CHAT)
-    ann, bob = Page(starter, "ann", iat=int(time.time()) - 5), Page(starter, "bob")
+    api = serve(cluster, CHAT)
+    ann, bob = Page(cluster, "ann", iat=int(time.time()) - 5), Page(cluster, "bob")
     bob.subscribe(ROOM)
     offset = api.publish(ROOM, user="ann", info={"name": "Ann"})
     info = bob.publication()["info"]
@@ -32,9 +32,9 @@ def users(starter):
 
     api("revoke", user="ann", **{"for": "1h"})
     assert ann.push() == {"closed": 3503}
-    refusal(Page, starter, "ann", iat=int(time.time()) - 5)
+    refusal(Page, cluster, "ann", iat=int(time.time()) - 5)
     api("revoke", user="ann", undo=True)
-    Page(starter, "ann", iat=int(time.time()) - 5)
+    Page(cluster, "ann", iat=int(time.time()) - 5)
     assert [api.reply("revoke", **body)["error"]["code"] for body in ({}, {"user": "ann", "for": "soon"})] == [107] * 2
 
 
@@ -46,10 +46,10 @@ def take(worker, count=1000):
     return [(event["channel"], event["data"]) for event in (json.loads(fields[b"event"]) for _, fields in entries)]
 
 
-def full_stream(starter):
+def full_stream(cluster):
     """A full stream loses nothing that a group has yet to acknowledge, and the room keeps the rest."""
-    api = serve(starter, FEED + "length = 5")
-    worker = redis.Redis(starter.host, 6379, protocol=2)
+    api = serve(cluster, FEED + "length = 5")
+    worker = redis.Redis(cluster.host, 6379, protocol=2)
     api.reply("batch", commands=[{"publish": {"channel": "orders:1", "data": number}} for number in range(30)])
     api.publish("orders:1", "passing", skip_history=True)
     until_equal(lambda: worker.xlen("jobs"), 5)
@@ -63,21 +63,21 @@ def full_stream(starter):
     assert [data for _, data in done] == list(range(30))
 
 
-def failover(starter):
+def failover(cluster):
     """Each message of each room is added once and in order, while every node is killed in turn."""
-    serve(starter, FEED, nodes=3, cluster_partitions=8)
+    serve(cluster, FEED, nodes=3, cluster_partitions=8)
     rooms, sent = [f"orders:{number}" for number in range(10)], 0
     for victim in range(3):
-        api = Backend(starter, (victim + 1) % 3)
+        api = Backend(cluster, (victim + 1) % 3)
         for step in range(20):
             if step == 10:
-                starter.nodes[victim].kill()
-                starter.nodes[victim].wait()
+                cluster.nodes[victim].kill()
+                cluster.nodes[victim].wait()
             for room in rooms:
                 api.publish(room, sent, idempotency_key=str(sent))
             sent += 1
-        starter.restart_node(victim)
-    worker = redis.Redis(starter.host, 6379, protocol=2)
+        cluster.restart_node(victim)
+    worker = redis.Redis(cluster.host, 6379, protocol=2)
     for room in rooms:
         api.publish(room, sent, idempotency_key=str(sent))
     until(lambda: worker.xlen("jobs") >= (sent + 1) * len(rooms), "the jobs", ignoring=[redis.RedisError])
@@ -86,13 +86,13 @@ def failover(starter):
     assert all([data for name, data in done if name == room] == list(range(sent + 1)) for room in rooms), done
 
 
-def options(starter):
+def options(cluster):
     """cent's `skip_history` and `version` mean what they do in Centrifugo, also in a hook's result."""
-    hook(starter, lambda request: {"result": request["data"]})
-    serve(starter, CHAT + 'publish_url = "http://localhost:8001/publish"')
-    backend, ann = cent.Client(f"http://{starter.host}:8000/api", api_key=API_KEY), Page(starter, "ann")
+    hook(cluster, lambda request: {"result": request["data"]})
+    serve(cluster, CHAT + 'publish_url = "http://localhost:8001/publish"')
+    backend, ann = cent.Client(f"http://{cluster.host}:8000/api", api_key=API_KEY), Page(cluster, "ann")
     ann.subscribe(ROOM)
-    consumer = Page(starter, "worker")
+    consumer = Page(cluster, "worker")
     consumer.subscribe(ROOM, ack={"cursor": "jobs"})
 
     def publish(data, **more):
@@ -109,13 +109,13 @@ def options(starter):
     assert [each.data for each in stored] == [5, 0, 6, 1, {"version": 2}]
 
 
-def uni_sse(starter):
+def uni_sse(cluster):
     """The connect reply and the pushes come bare, and an error is a disconnect."""
-    api = serve(starter, CHAT)
+    api = serve(cluster, CHAT)
     request = json.dumps({"token": sign({"sub": "ann", "channels": [ROOM]}, SECRET)})
     streams = [
-        events(starter, "/connection/uni_sse", request),
-        events(starter, f"/connection/uni_sse?cf_connect={quote(request)}"),
+        events(cluster, "/connection/uni_sse", request),
+        events(cluster, f"/connection/uni_sse?cf_connect={quote(request)}"),
     ]
     for _, stream in streams:
         assert ROOM in next(stream)[1]["connect"]["subs"]
@@ -123,24 +123,24 @@ def uni_sse(starter):
     for _, stream in streams:
         push = next(stream)[1]
         assert (push["channel"], push["pub"]["data"]) == (ROOM, "hello")
-    _, stream = events(starter, "/connection/uni_sse", '{"token":"forged"}')
+    _, stream = events(cluster, "/connection/uni_sse", '{"token":"forged"}')
     assert [push["disconnect"]["code"] for _, push in stream] == [3500]
-    assert events(starter, "/connection/uni_sse", '{}}\n{"id":2,"publish":{}')[0] == 400
+    assert events(cluster, "/connection/uni_sse", '{}}\n{"id":2,"publish":{}')[0] == 400
 
 
-def headers(starter):
+def headers(cluster):
     """A hook gets its own headers, and no other hook's."""
-    requests = hook(starter, lambda _: {"result": {}})
+    requests = hook(cluster, lambda _: {"result": {}})
     urls = 'subscribe_url = "http://localhost:8001/subscribe"\npublish_url = "http://localhost:8001/publish"\n'
     own = '[[hook]]\nurl = "http://localhost:8001/publish"\nheaders = { x-team = "own", X-Only = "a-secret" }\n'
-    serve(starter, CHAT + urls, own, '[auth]\nhook_headers = { X-Team = "all" }')
-    ann = Page(starter, "ann", caps=[])
+    serve(cluster, CHAT + urls, own, '[auth]\nhook_headers = { X-Team = "all" }')
+    ann = Page(cluster, "ann", caps=[])
     ann.subscribe(ROOM)
     ann.call("publish", channel=ROOM, data=1)
     found = [(request["headers"].get_all("X-Team"), request["headers"]["X-Only"]) for request in requests]
     assert found == [(["all"], None), (["own"], "a-secret")]
-    assert "a-secret" not in starter.run("vencejo", "config", "check", "--print")
+    assert "a-secret" not in cluster.run("vencejo", "config", "check", "--print")
 
 
 TESTS = users, full_stream, failover, options, uni_sse, headers
-main({test.__name__: (test, Starter) for test in TESTS})
+main({test.__name__: (test, Cluster) for test in TESTS})

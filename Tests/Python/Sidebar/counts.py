@@ -3,7 +3,7 @@
 import time
 
 from ..harness.clients import frame
-from ..harness.nodes import SECRET, Starter, main
+from ..harness.cluster import SECRET, Cluster, main
 from ..harness.tokens import sign
 from ..harness.waiting import until, until_equal
 from .page import CHAT, Backend, Page, caps, events, hook, refusal, serve
@@ -11,10 +11,10 @@ from .page import CHAT, Backend, Page, caps, events, hook, refusal, serve
 ROOM = "chat:acme:general"
 
 
-def counts(starter):
+def counts(cluster):
     """A count leaves out changes and what is removed or expired. A marker is the user's, and never moves back."""
-    api = serve(starter, CHAT)
-    laptop, phone, bob = Page(starter, "ann"), Page(starter, "ann"), Page(starter, "bob")
+    api = serve(cluster, CHAT)
+    laptop, phone, bob = Page(cluster, "ann"), Page(cluster, "ann"), Page(cluster, "bob")
     first, second, third = (api.publish(ROOM) for _ in range(3))
     api("message_edit", channel=ROOM, offset=first, data="better")
     api("message_remove", channel=ROOM, offset=second)
@@ -40,18 +40,18 @@ def counts(starter):
     assert (rows[1]["unread"], rows[2]["unread"], rows[2]["offset"]) == (1, 0, 0)
     assert refusal(laptop.rpc, "mark_read", channel="chat:globex:general").code == 103
     assert refusal(laptop.rpc, "unread", user="bob", prefix="chat:acme:").code == 107
-    assert refusal(Page(starter, "").rpc, "unread", prefix="chat:acme:").code == 103
+    assert refusal(Page(cluster, "").rpc, "unread", prefix="chat:acme:").code == 103
 
 
-def many(starter):
+def many(cluster):
     """A prefix is listed in pages, without the rooms that she may not read. A count says that it has stopped."""
-    api = serve(starter, CHAT)
+    api = serve(cluster, CHAT)
     rooms = [f"chat:acme:{number:04}" for number in range(1200)]
     for part in rooms[:600], rooms[600:], ["chat:a", "chat:globex:general"]:
         api("broadcast", channels=part, data=1)
     for _ in range(2):
         api.reply("batch", commands=[{"publish": {"channel": rooms[0], "data": 1}}] * 500, parallel=True)
-    ann = Page(starter, "ann")
+    ann = Page(cluster, "ann")
     first = ann.rpc("unread", prefix="chat:")
     rest = ann.rpc("unread", prefix="chat:", cursor=first["cursor"])
     assert [row["channel"] for row in first["channels"] + rest["channels"]] == rooms and "cursor" not in rest
@@ -62,21 +62,21 @@ def many(starter):
     assert refusal(ann.rpc, "unread", channels=rooms[:1001]).code == 107
 
 
-def prefixes(starter):
+def prefixes(cluster):
     """Each message under a prefix is judged by its own room, and by her current token."""
     closed = '[[namespace]]\nprefix = "chat:acme:hr:"\n'
-    api = serve(starter, CHAT + 'subscribe_roles = ["all"]', closed)
-    ann = Page(starter, "ann")
+    api = serve(cluster, CHAT + 'subscribe_roles = ["all"]', closed)
+    ann = Page(cluster, "ann")
     assert "vencejo.prefix" in refusal(ann.subscribe, "chat:acme:*").message
     assert refusal(ann.follow, "demo:").code == 108
-    assert refusal(Page(starter, "eve", caps=[]).follow).code == 103
+    assert refusal(Page(cluster, "eve", caps=[]).follow).code == 103
     token = sign({"sub": "ann", "channel": "chat:*"}, SECRET)
     assert refusal(ann.follow, "chat:", token=token).code == 108
     ann.follow("chat:")
-    status, stream = events(starter, f"/sse?prefix=chat:&token={ann.token}")
+    status, stream = events(cluster, f"/sse?prefix=chat:&token={ann.token}")
     assert status == 200 and next(stream)[0] == "joined"
-    assert events(starter, f"/sse?room=chat:*&token={ann.token}")[0] == 400
-    plain = starter.websocket(f"/ws?token={ann.token}")
+    assert events(cluster, f"/sse?room=chat:*&token={ann.token}")[0] == 400
+    plain = cluster.websocket(f"/ws?token={ann.token}")
     plain.send('{"type":"join","room":"chat:*"}')
     assert frame(plain, "error")["code"] == 107
 
@@ -103,19 +103,19 @@ def prefixes(starter):
     api.publish("chat:acme:b*", "end")
     assert ann.until("end") == []
 
-    bob = Page(starter, "bob", caps=[], roles=["all"])
+    bob = Page(cluster, "bob", caps=[], roles=["all"])
     bob.follow("chat:")
     api.publish("chat:dm#ann,eve", "secret")
     api.publish("chat:dm#ann,bob", "end")
     assert bob.until("end") == [] and "dm#ann,eve" not in bob.counts("chat:")
 
 
-def hooks(starter):
+def hooks(cluster):
     """The subscribe hook is asked once for a prefix, and its consent also covers the counts."""
     agreed = {"result": {}}
-    requests = hook(starter, lambda request: agreed if "acme" in request["channel"] else {"error": {"code": 403}})
-    api = serve(starter, CHAT + 'subscribe_url = "http://localhost:8001/subscribe"')
-    ann = Page(starter, "ann", caps=[])
+    requests = hook(cluster, lambda request: agreed if "acme" in request["channel"] else {"error": {"code": 403}})
+    api = serve(cluster, CHAT + 'subscribe_url = "http://localhost:8001/subscribe"')
+    ann = Page(cluster, "ann", caps=[])
     assert refusal(ann.follow, "chat:").code == 403
     ann.follow()
     for room in ROOM, "chat:acme:random":
@@ -128,37 +128,37 @@ def hooks(starter):
     assert ["error" in row for row in rows] == [False, True] and len(requests) == 3
 
 
-def reloads(starter):
+def reloads(cluster):
     """Messages from before the setting count as read, and a reload ends a prefix that is no longer allowed."""
     plain = '[[namespace]]\nprefix = "chat:"\n'
-    api = serve(starter, plain)
+    api = serve(cluster, plain)
     api.publish(ROOM)
-    starter.configure(plain + "read_markers = true\nprefix_subscriptions = true")
-    starter.run("vencejo", "reload")
+    cluster.configure(plain + "read_markers = true\nprefix_subscriptions = true")
+    cluster.run("vencejo", "reload")
     until(lambda: "result" in api.reply("mark_read", user="bob", channel=ROOM), "markers")
     api.publish(ROOM)
-    ann = Page(starter, "ann")
+    ann = Page(cluster, "ann")
     ann.follow()
     assert ann.counts() == {"general": 1}
-    starter.configure(plain)
-    assert "read markers are dropped" in starter.run("vencejo", "reload", "--dry-run")
-    starter.run("vencejo", "reload")
+    cluster.configure(plain)
+    assert "read markers are dropped" in cluster.run("vencejo", "reload", "--dry-run")
+    cluster.run("vencejo", "reload")
     assert "unsubscribe" in ann.push() and refusal(ann.follow).code == 108
 
 
-def failover(starter):
+def failover(cluster):
     """Markers survive each node, and a page that has missed messages is told so."""
-    api = serve(starter, CHAT, nodes=3, cluster_partitions=8)
+    api = serve(cluster, CHAT, nodes=3, cluster_partitions=8)
     rooms = [f"chat:acme:{number}" for number in range(50)]
     until(lambda: "result" in api.reply("mark_read", user="ann", channel=rooms[0]), "the cluster", ignoring=[OSError])
     for victim in range(3):
-        api, ann = Backend(starter, (victim + 1) % 3), Page(starter, "ann", node=(victim + 1) % 3)
+        api, ann = Backend(cluster, (victim + 1) % 3), Page(cluster, "ann", node=(victim + 1) % 3)
         for room in rooms:
             api.publish(room, idempotency_key=f"read {victim}")
             api("mark_read", user="ann", channel=room)
         ann.follow()
-        starter.nodes[victim].kill()
-        starter.nodes[victim].wait()
+        cluster.nodes[victim].kill()
+        cluster.nodes[victim].wait()
         for room in rooms:
             api.publish(room, idempotency_key=f"unread {victim}")
         heard = set()
@@ -166,18 +166,18 @@ def failover(starter):
             if "vencejo.event" not in tags:
                 heard.add(tags["vencejo.channel"])
         assert [row["unread"] for row in api("unread", user="ann", channels=rooms)["channels"]] == [1] * len(rooms)
-        starter.restart_node(victim)
+        cluster.restart_node(victim)
 
 
-def members(starter):
+def members(cluster):
     """With a delay, neither a page reload nor a node's restart shows in the list of members."""
     calm = CHAT + 'join_leave = true\nleave_delay = "%s"\n'
     brief = calm.replace('"chat:"', '"chat:acme:brief"') % "300ms"
-    serve(starter, calm % "2m", brief, nodes=3, cluster_partitions=8)
+    serve(cluster, calm % "2m", brief, nodes=3, cluster_partitions=8)
     rooms = [f"chat:acme:{number}" for number in range(8)]
 
     def enter(user, node, names):
-        page = Page(starter, user, node=node)
+        page = Page(cluster, user, node=node)
         for room in names:
             page.subscribe(room, join_leave=True)
         return page
@@ -194,8 +194,8 @@ def members(starter):
     assert changes(bob, "ann") == []
     ann.link.close()
     enter("ann", 1, rooms)
-    starter.nodes[1].kill()
-    starter.nodes[1].wait()
+    cluster.nodes[1].kill()
+    cluster.nodes[1].wait()
     # Longer than the nodes wait for a failed one's members.
     time.sleep(6)
     assert all("user:ann" in bob.call("presence", channel=room)["presence"] for room in rooms)
@@ -211,10 +211,10 @@ def members(starter):
     assert bob.push()["leave"]["info"]["user"] == "ann"
 
 
-def earlier_level(starter):
+def earlier_level(cluster):
     """Until every node is upgraded, the new calls are refused with the reason."""
-    api = serve(starter, CHAT, cluster_highest_feature_level=6)
-    ann = Page(starter, "ann")
+    api = serve(cluster, CHAT, cluster_highest_feature_level=6)
+    ann = Page(cluster, "ann")
     refusals = [refusal(ann.follow), refusal(ann.counts), refusal(ann.rpc, "mark_read", channel=ROOM)]
     assert all(error.code == 108 and "0.7.0" in error.message for error in refusals), refusals
     for option in {"version": 1}, {"skip_history": True}, {"exclude_client": "someone"}:
@@ -223,4 +223,4 @@ def earlier_level(starter):
 
 
 TESTS = counts, many, prefixes, hooks, reloads, failover, members, earlier_level
-main({test.__name__: (test, Starter) for test in TESTS})
+main({test.__name__: (test, Cluster) for test in TESTS})

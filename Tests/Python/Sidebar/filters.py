@@ -5,7 +5,7 @@ from itertools import islice, takewhile
 
 import redis
 
-from ..harness.nodes import SECRET, Starter, main
+from ..harness.cluster import SECRET, Cluster, main
 from ..harness.tokens import sign
 from .page import CHAT, NOT_STAFF, STAFF, Page, caps, events, hook, refusal, serve
 
@@ -17,18 +17,18 @@ def payloads(result):
     return [publication.get("data") for publication in result.get("publications", [])]
 
 
-def reads(starter):
+def reads(cluster):
     """Live messages, history and recovery, in every protocol."""
-    api = serve(starter, PLAIN)
+    api = serve(cluster, PLAIN)
     start = api("publish", channel=ROOM, data="first")
-    guest = Page(starter, "gus", server_tags_filter=NOT_STAFF)
+    guest = Page(cluster, "gus", server_tags_filter=NOT_STAFF)
     guest.subscribe(ROOM, delta="fossil")
-    narrow = Page(starter, "gus", caps=caps(server_tags_filter=NOT_STAFF))
+    narrow = Page(cluster, "gus", caps=caps(server_tags_filter=NOT_STAFF))
     narrow.subscribe(ROOM, tf={"key": "for", "cmp": "ex"})
-    plain = starter.websocket(f"/ws?room={ROOM}&token={guest.token}")
+    plain = cluster.websocket(f"/ws?room={ROOM}&token={guest.token}")
     plain.send(json.dumps({"id": 1, "type": "join", "room": ROOM}))
     plain.recv(60)
-    _, stream = events(starter, f"/sse?room={ROOM}&last_event_id=0&token={guest.token}")
+    _, stream = events(cluster, f"/sse?room={ROOM}&last_event_id=0&token={guest.token}")
     api.publish(ROOM, "secret", tags=STAFF)
     api.publish(ROOM, "untagged")
     api.publish(ROOM, "end", tags={"for": "all"})
@@ -40,19 +40,19 @@ def reads(starter):
     assert payloads(guest.call("history", channel=ROOM, limit=10)) == visible
     assert payloads(guest.call("history", channel=ROOM, limit=2, reverse=True)) == ["end", "untagged"]
     assert payloads(guest.rpc("history", channel=ROOM, offset=2)) == []
-    again = Page(starter, "gus", server_tags_filter=NOT_STAFF)
+    again = Page(cluster, "gus", server_tags_filter=NOT_STAFF)
     assert payloads(again.subscribe(ROOM, recover=True, **start)) == visible[1:]
     assert refusal(again.subscribe, "chat:acme:jobs", ack={"cursor": "mine"}).code == 108
-    assert events(starter, f"/streams/{ROOM}?offset=-1&token={guest.token}")[0] == 403
+    assert events(cluster, f"/streams/{ROOM}?offset=-1&token={guest.token}")[0] == 403
     assert not any(page.has_seen("secret") for page in (guest, narrow, again))
-    assert "server_tags_filter" in str(refusal(Page, starter, "gus", server_tags_filter={"cmp": "like"}))
+    assert "server_tags_filter" in str(refusal(Page, cluster, "gus", server_tags_filter={"cmp": "like"}))
 
 
-def changes(starter):
+def changes(cluster):
     """A change follows its message, and new tags take a message away or bring it whole."""
-    api = serve(starter, CHAT)
+    api = serve(cluster, CHAT)
     start = api("publish", channel=ROOM, data="first")
-    guest, sidebar = (Page(starter, "gus", server_tags_filter=NOT_STAFF) for _ in range(2))
+    guest, sidebar = (Page(cluster, "gus", server_tags_filter=NOT_STAFF) for _ in range(2))
     guest.subscribe(ROOM)
     sidebar.follow()
     note, gone = api.publish(ROOM, "secret", tags=STAFF), api.publish(ROOM, "secret", tags=STAFF)
@@ -61,7 +61,7 @@ def changes(starter):
     api("message_remove", channel=ROOM, offset=gone)
     api("message_edit", channel=ROOM, offset=1, data="edited")
     assert [page.publication()["data"] for page in (guest, sidebar)] == ["edited"] * 2
-    assert sidebar.counts() == {"general": 1} and Page(starter, "ann").counts() == {"general": 2}
+    assert sidebar.counts() == {"general": 1} and Page(cluster, "ann").counts() == {"general": 2}
 
     api("message_edit", channel=ROOM, offset=1, data="secret now", new_tags=STAFF)
     for page in guest, sidebar:
@@ -73,7 +73,7 @@ def changes(starter):
     assert (whole["data"], whole["tags"]["vencejo.change"]) == ("public", "folded"), whole
     assert sidebar.publication()["tags"] == {"vencejo.event": "missed"} and sidebar.counts() == {"general": 1}
 
-    late, resumed = (Page(starter, "gus", server_tags_filter=NOT_STAFF) for _ in range(2))
+    late, resumed = (Page(cluster, "gus", server_tags_filter=NOT_STAFF) for _ in range(2))
     assert payloads(late.call("history", channel=ROOM, limit=50)) == ["public"]
     assert payloads(late.rpc("history", channel=ROOM, limit=50, folded=True)) == ["public"]
     replies = [late.subscribe(ROOM, data={"vencejo.folded": True}), resumed.subscribe(ROOM, recover=True, **start)]
@@ -86,9 +86,9 @@ def changes(starter):
     assert not any(page.has_seen("secret") for page in (guest, sidebar, late, resumed))
 
 
-def tables(starter):
+def tables(cluster):
     """A table has the rows that match, and loses one that stops matching."""
-    api = serve(starter, '[[namespace]]\nprefix = "chat:"\nkeyed = true\n')
+    api = serve(cluster, '[[namespace]]\nprefix = "chat:"\nkeyed = true\n')
     room, mine = "chat:acme:tickets", {"key": "owner", "cmp": "eq", "val": "ann"}
 
     def assign(key, owner):
@@ -108,7 +108,7 @@ def tables(starter):
         assign(key, "ann")
     for number in range(10):
         assign(f"secret{number}", "bob")
-    by_server, by_client = Page(starter, "ann", server_tags_filter=mine), Page(starter, "ann")
+    by_server, by_client = Page(cluster, "ann", server_tags_filter=mine), Page(cluster, "ann")
     assert load(by_server) == load(by_client, tf=mine) == ["a", "b", "z"]
     assign("secret0", "eve")
     api("map_remove", channel=room, key="secret1")
@@ -120,31 +120,31 @@ def tables(starter):
         updates = [page.publication() for _ in range(3)]
         assert [(row["key"], row.get("removed", False)) for row in updates] == [("a", True), ("b", True), ("c", False)]
     assert payloads(by_server.call("history", channel=room, limit=50)) == ["ann"] * 4
-    plain = Page(starter, "ann", server_tags_filter=mine)
+    plain = Page(cluster, "ann", server_tags_filter=mine)
     assert not plain.subscribe(room, recover=True, offset=1, epoch=api("history", channel=room)["epoch"]).get(
         "recovered"
     )
     assert not any(page.has_seen(text) for page in (by_server, by_client) for text in ("secret", "bob", 'eve"'))
 
 
-def latest(starter):
+def latest(cluster):
     """Cache recovery does not pass a hidden message off as nothing new."""
-    api = serve(starter, PLAIN + 'force_recovery_mode = "cache"')
+    api = serve(cluster, PLAIN + 'force_recovery_mode = "cache"')
     for tags, expected in ({}, ["text"]), (STAFF, []):
         api.publish(ROOM, tags=tags)
-        reply = Page(starter, "gus", server_tags_filter=NOT_STAFF).subscribe(ROOM, recover=True)
+        reply = Page(cluster, "gus", server_tags_filter=NOT_STAFF).subscribe(ROOM, recover=True)
         assert payloads(reply) == expected and reply.get("recovered", False) == bool(expected), reply
 
 
-def sources(starter):
+def sources(cluster):
     """A filter comes from a hook or a subscription token too, and a new token changes it."""
-    hook(starter, lambda _: {"result": {"server_tags_filter": NOT_STAFF}})
-    api = serve(starter, CHAT + 'subscribe_url = "http://localhost:8001/subscribe"')
-    by_hook, by_prefix, by_token, demoted = (Page(starter, "gus", caps=grant) for grant in ([], [], [], caps()))
+    hook(cluster, lambda _: {"result": {"server_tags_filter": NOT_STAFF}})
+    api = serve(cluster, CHAT + 'subscribe_url = "http://localhost:8001/subscribe"')
+    by_hook, by_prefix, by_token, demoted = (Page(cluster, "gus", caps=grant) for grant in ([], [], [], caps()))
     by_hook.subscribe(ROOM)
     by_prefix.follow()
     by_token.subscribe(ROOM, token=sign({"sub": "gus", "channel": ROOM, "server_tags_filter": NOT_STAFF}, SECRET))
-    by_subs = Page(starter, "gus", caps=[], subs={ROOM: {"server_tags_filter": NOT_STAFF}})
+    by_subs = Page(cluster, "gus", caps=[], subs={ROOM: {"server_tags_filter": NOT_STAFF}})
     demoted.subscribe(ROOM)
     demoted.call("refresh", token=sign({"sub": "gus", "caps": caps(server_tags_filter=NOT_STAFF)}, SECRET))
     assert demoted.push()["unsubscribe"]["code"] == 2500
@@ -157,12 +157,12 @@ def sources(starter):
     assert by_prefix.counts() == {"general": 1}
 
 
-def sender(starter):
+def sender(cluster):
     """A publish leaves out one connection. A client can only leave out itself."""
-    api = serve(starter, CHAT)
-    ann, bob = Page(starter, "ann"), Page(starter, "bob")
+    api = serve(cluster, CHAT)
+    ann, bob = Page(cluster, "ann"), Page(cluster, "bob")
     # Redis clients share the room, and have no ids.
-    listener = redis.Redis(starter.host, 6379, protocol=2).pubsub()
+    listener = redis.Redis(cluster.host, 6379, protocol=2).pubsub()
     listener.subscribe(ROOM)
     listener.get_message(timeout=60)
     ann.subscribe(ROOM)
@@ -179,4 +179,4 @@ def sender(starter):
     assert [each["data"] for each in bob.until("end")] == ["own", "for her"]
 
 
-main({test.__name__: (test, Starter) for test in (reads, changes, tables, latest, sources, sender)})
+main({test.__name__: (test, Cluster) for test in (reads, changes, tables, latest, sources, sender)})

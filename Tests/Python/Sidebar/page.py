@@ -11,7 +11,7 @@ from itertools import count
 from websockets.exceptions import ConnectionClosed
 
 from ..harness.clients import call_api
-from ..harness.nodes import API_KEY, SECRET
+from ..harness.cluster import API_KEY, SECRET
 from ..harness.tokens import sign
 from ..harness.waiting import until
 
@@ -33,17 +33,17 @@ def caps(pattern="chat:acme:*", **more):
     return [{"channels": [pattern], "match": "wildcard", "allow": ["sub", "pub"], **more}]
 
 
-def serve(starter, *tables, **settings):
+def serve(cluster, *tables, **settings):
     secrets = {"auth_api_key": API_KEY, "auth_token_secret": SECRET, "admin_password": SECRET}
-    starter.serve(*tables, auth_origins="https://example.org", **secrets, **settings)
-    return Backend(starter)
+    cluster.serve(*tables, auth_origins="https://example.org", **secrets, **settings)
+    return Backend(cluster)
 
 
 class Backend:
     """Calls the HTTP API. A call returns its result, and is repeated while it fails temporarily."""
 
-    def __init__(self, starter, node=0):
-        self.address = f"{starter.host}:{8000 + 10 * node}"
+    def __init__(self, cluster, node=0):
+        self.address = f"{cluster.host}:{8000 + 10 * node}"
 
     def reply(self, method, **parameters):
         return call_api(self.address, method, parameters, {"X-API-Key": API_KEY})
@@ -76,8 +76,8 @@ def refusal(call, *arguments, **parameters):
 
 
 class Page:
-    def __init__(self, starter, user, node=0, **claims):
-        self.link, self.numbers = starter.websocket(node=node, max_size=None), count(1)
+    def __init__(self, cluster, user, node=0, **claims):
+        self.link, self.numbers = cluster.websocket(node=node, max_size=None), count(1)
         self.replies, self.pushes, self.wire = queue.Queue(), queue.Queue(), []
         threading.Thread(target=self.read, daemon=True).start()
         self.token = sign({"sub": user, "caps": caps(), **claims}, SECRET)
@@ -132,10 +132,10 @@ class Page:
         return any(text in frame for frame in self.wire)
 
 
-def events(starter, path, body=None):
+def events(cluster, path, body=None):
     """The status of an event stream, and its events as pairs of a name and JSON."""
-    link = HTTPConnection(starter.host, 8000, timeout=PATIENCE)
-    starter.callback(link.close)
+    link = HTTPConnection(cluster.host, 8000, timeout=PATIENCE)
+    cluster.callback(link.close)
     link.request("POST" if body else "GET", path, body)
     response = link.getresponse()
 
@@ -150,7 +150,7 @@ def events(starter, path, body=None):
     return response.status, read()
 
 
-def hook(starter, answer):
+def hook(cluster, answer):
     """Serves every hook at port 8001. Returns the requests so far, each with its `path` and `headers`."""
     requests = []
 
@@ -167,5 +167,5 @@ def hook(starter, answer):
         def log_message(self, *_):
             pass
 
-    starter.run_backend(ThreadingHTTPServer((starter.host, 8001), Handler))
+    cluster.run_backend(ThreadingHTTPServer((cluster.host, 8001), Handler))
     return requests

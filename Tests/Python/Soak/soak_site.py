@@ -8,7 +8,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from ..harness import database
 from ..harness.clients import exchange
-from ..harness.nodes import API_KEY, PROGRAM, SECRET, Starter
+from ..harness.cluster import API_KEY, PROGRAM, SECRET, Cluster
 from ..harness.waiting import until
 from ..Rules.cells import ADMIN, BACKEND, HEARTBEAT, toml
 from ..Rules.ways import APPS, GATEWAY, PATIENCE, REDIS
@@ -68,7 +68,7 @@ def port(base: int, node: str) -> int:
     return base + 10 * NODES.index(node)
 
 
-class Site(Starter):
+class Site(Cluster):
     def __init__(self) -> None:
         super().__init__()
         self.database: database.Database | None = None

@@ -25,7 +25,7 @@ from websockets.sync.client import connect
 
 from ..harness.checkout import DEPLOY
 from ..harness.clients import exchange
-from ..harness.nodes import PROGRAM, SkippedError, Starter, main
+from ..harness.cluster import PROGRAM, Cluster, SkippedError, main
 from ..harness.waiting import until
 
 NODES = range(3)
@@ -49,7 +49,7 @@ def port(kind, node):
     return PORTS[kind] + 10 * node
 
 
-class Cluster(Starter):
+class Upgrade(Cluster):
     """Three nodes with a file each, behind a balancer that takes a node out before it stops."""
 
     def __init__(self):
@@ -239,4 +239,4 @@ def newcomer(cluster):
     cluster.use(3)
 
 
-main({test.__name__: (test, Cluster) for test in (init, chart, newcomer)})
+main({test.__name__: (test, Upgrade) for test in (init, chart, newcomer)})

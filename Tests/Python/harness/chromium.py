@@ -12,7 +12,7 @@ from typing import Any
 
 from websockets.sync.client import connect
 
-from .nodes import Starter
+from .cluster import Cluster
 from .waiting import until_equal
 
 until = partial(until_equal, seconds=120, pause=0.1)
@@ -21,13 +21,13 @@ until = partial(until_equal, seconds=120, pause=0.1)
 class Browser:
     """Speaks the DevTools protocol."""
 
-    def __init__(self, starter: Starter) -> None:
+    def __init__(self, cluster: Cluster) -> None:
         flags = ["--headless", "--no-sandbox", "--disable-background-networking", "--no-proxy-server"]
-        process = starter.spawn("setsid", "chromium", *flags, "--user-data-dir=profile", "--remote-debugging-port=0")
-        starter.callback(os.killpg, process.pid, signal.SIGKILL)
-        address = starter.folder / "profile/DevToolsActivePort"
+        process = cluster.spawn("setsid", "chromium", *flags, "--user-data-dir=profile", "--remote-debugging-port=0")
+        cluster.callback(os.killpg, process.pid, signal.SIGKILL)
+        address = cluster.folder / "profile/DevToolsActivePort"
         until(lambda: address.exists() and len(address.read_text().split()), 2)
-        self.socket = starter.enter_context(
+        self.socket = cluster.enter_context(
             connect("ws://127.0.0.1:" + "".join(address.read_text().split()), max_size=None, open_timeout=60)
         )
         self.ids = itertools.count(1)

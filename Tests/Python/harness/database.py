@@ -16,7 +16,7 @@ from typing import Any
 import psycopg
 
 from .checkout import ROOT
-from .nodes import SkippedError
+from .cluster import SkippedError
 from .processes import running
 from .waiting import until
 

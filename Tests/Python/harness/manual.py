@@ -14,7 +14,7 @@ from subprocess import Popen
 from typing import Any
 
 from .checkout import ROOT
-from .nodes import API_KEY, SkippedError, Starter
+from .cluster import API_KEY, Cluster, SkippedError
 from .waiting import until as wait
 
 PRELUDE = """
@@ -69,7 +69,7 @@ def resembles(shown: Any, real: Any) -> bool:
     )
 
 
-class Page(Starter):
+class Page(Cluster):
     def __init__(self, name: str) -> None:
         super().__init__()
         self.path = ROOT / "docs" / name

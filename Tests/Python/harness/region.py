@@ -15,7 +15,7 @@ from websockets.sync.client import ClientConnection, connect
 
 from .checkout import ROOT
 from .clients import exchange
-from .nodes import API_KEY, Starter
+from .cluster import API_KEY, Cluster
 from .processes import halt
 from .waiting import until as wait
 
@@ -29,7 +29,7 @@ NAMESPACES = "".join(
 until = partial(wait, pause=0.1, ignoring=[OSError, redis.RedisError])
 
 
-class Region(Starter):
+class Region(Cluster):
     """One cluster. Its settings can be changed between starts."""
 
     def __init__(self) -> None:

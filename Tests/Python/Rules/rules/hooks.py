@@ -2,7 +2,7 @@
 
 import json
 
-from ...harness.nodes import API_KEY
+from ...harness.cluster import API_KEY
 from ..cells import AGREE, until
 from . import (
     BAN,

@@ -26,7 +26,7 @@ API_KEY, SECRET = "an-api-key-of-the-tests-only", "a-token-secret-of-the-tests-o
 os.environ["no_proxy"] = "*"
 
 
-class Starter(ExitStack):
+class Cluster(ExitStack):
     """A scratch folder with nodes and other processes. Leaving its `with` block ends them, and removes it."""
 
     def __init__(self) -> None:
@@ -140,14 +140,14 @@ class SkippedError(Exception):
     """Something that a test needs is not installed."""
 
 
-def main(tests: Mapping[str, tuple[Callable, Callable[[], Starter]]]) -> None:
-    """Runs the tests that the command line names, or all. Each is a function and a factory for its Starter."""
+def main(tests: Mapping[str, tuple[Callable, Callable[[], Cluster]]]) -> None:
+    """Runs the tests that the command line names, or all. Each is a function and a factory for its Cluster."""
 
     def passes(name: str) -> bool:
         function, make = tests[name]
         try:
-            with make() as starter:
-                function(starter)
+            with make() as cluster:
+                function(cluster)
             print("passed", name)
         except SkippedError as reason:
             print("skipped", name, reason)
