@@ -605,7 +605,7 @@ def start_a_copy(lab: Lab) -> None:
     start_database(lab)
     lab.configure(1, tables=OUTBOX, first=2)
     Path("cluster.toml").rename("staging.toml")
-    lab.spawn("n2", [lab.vencejo, "serve", "--config", "staging.toml", "--node", "n2"])
+    lab.site.start_node("n2", "--config", "staging.toml")
     lab.cluster(tables=OUTBOX)
 
 

@@ -18,7 +18,7 @@ from urllib.parse import urlencode
 from ..harness import waiting
 from ..harness.checkout import DEPLOY
 from ..harness.clients import exchange
-from ..harness.processes import running
+from ..harness.cluster import Cluster
 
 HERE = Path(__file__).resolve().parent
 GATEWAY, ADMIN, PROMETHEUS = 8000, 9000, 9090
@@ -85,12 +85,15 @@ class Lab(ExitStack):
     def __init__(self, vencejo, prometheus):
         super().__init__()
         self.vencejo, self.prometheus = vencejo, prometheus
+        self.site = self.enter_context(Cluster(vencejo, "127.0.0.1", Path.cwd()))
+        self.site.has_own_logs = True
+        # The running nodes, by their numbers.
         self.nodes = {}
         # The nodes that do not have 127.0.0.1.
         self.hosts = {}
 
     def spawn(self, name, command, **options):
-        return self.enter_context(running(command, f"{name}.log", **options))
+        return self.site.spawn(*command, log=f"{name}.log", **options)
 
     def run(self, command, check=True):
         words = [self.vencejo if word == "vencejo" else word for word in shlex.split(command)]
@@ -100,13 +103,10 @@ class Lab(ExitStack):
 
     def configure(self, count, settings=None, tables="", first=1):
         settings = SETTINGS | {"cluster.replication_factor": count} | (settings or {})
-        lines = [f"{name} = {json.dumps(value)}" for name, value in settings.items()]
-        ports = {"gateway": GATEWAY, "admin": ADMIN, "mesh": 7946, "resp": 6379, "region": 7950}
-        for node in range(first, first + count):
-            lines += ["[[node]]", f'id = "n{node}"', f'zone = "z{node}"', f'data_dir = "data/n{node}"']
-            lines += [f'host = "{self.hosts[node]}"'] if node in self.hosts else []
-            lines += [f"{name}_port = {port(base, node)}" for name, base in ports.items()]
-        Path("cluster.toml").write_text("\n".join([*lines, namespace(""), namespace("ticker", "best_effort"), tables]))
+        numbers = range(first, first + count)
+        nodes = {node - 1: {"zone": f"z{node}", "host": self.hosts.get(node, self.site.host)} for node in numbers}
+        tables = "\n".join([namespace(""), namespace("ticker", "best_effort"), tables])
+        self.site.write_settings(settings, nodes, tables)
 
     def start(self, node, fault=None, **environment):
         if fault:
@@ -114,8 +114,7 @@ class Lab(ExitStack):
             subprocess.run([compiler, "-shared", "-fPIC", "-o", "faults.so", HERE / "faults.c", "-ldl"], check=True)
             libraries = os.path.abspath("faults.so") + " " + os.environ.get("LD_PRELOAD", "")
             environment |= {"LD_PRELOAD": libraries, "DRILL_FAULT": fault}
-        command = [self.vencejo, "serve", "--node", f"n{node}"]
-        self.nodes[node] = self.spawn(f"n{node}", command, env=os.environ | environment)
+        self.nodes[node] = self.site.start_node(node - 1, **environment)
 
     def stop(self, node, gently=False):
         process = self.nodes.pop(node)
@@ -150,7 +149,7 @@ class Lab(ExitStack):
         }
         self.configure(1, link | {"region.peers": ["127.0.0.1:7950"], "region.initial_role": "standby"}, first=2)
         Path("cluster.toml").rename("standby.toml")
-        standby = self.spawn("n2", [self.vencejo, "serve", "--config", "standby.toml", "--node", "n2"])
+        standby = self.site.start_node("n2", "--config", "standby.toml")
         self.cluster(1, link | {"region.peers": ["127.0.0.1:7960"]})
         until(lambda: "Lag:" in self.run("vencejo region status", check=False), "the first copy")
         return standby

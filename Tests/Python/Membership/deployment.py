@@ -16,7 +16,7 @@ from collections import Counter
 from ..harness.balancer import haproxy_sample
 from ..harness.waiting import until
 from . import deployment_clients as clients
-from .changing_cluster import PATIENCE, Cluster
+from .changing_cluster import PATIENCE, changing_cluster
 
 # A busy machine causes no elections.
 TIMERS = {
@@ -160,7 +160,7 @@ def main():
     # The SDK logs every failed attempt to reconnect.
     logging.disable(logging.ERROR)
 
-    with Cluster() as cluster:
+    with changing_cluster() as cluster:
         drill, is_complete = Drill(cluster), False
         try:
             drill.start(os.path.abspath(shutil.which(options.haproxy) or options.haproxy))

@@ -17,10 +17,10 @@ import redis
 from websockets.exceptions import ConnectionClosed, InvalidMessage, InvalidStatus
 from websockets.sync.client import connect
 
-from ..harness.cluster import PROGRAM, SECRET, SkippedError, main
+from ..harness.cluster import PROGRAM, SECRET, SkippedError, main, port
 from ..harness.processes import halt
 from ..harness.waiting import until as wait
-from .changing_cluster import GATEWAY, PATIENCE, REDIS, Cluster, port
+from .changing_cluster import GATEWAY, PATIENCE, REDIS, changing_cluster
 
 until = partial(wait, seconds=PATIENCE, ignoring=[OSError, HTTPException, redis.ConnectionError])
 
@@ -550,4 +550,4 @@ if __name__ == "__main__":
     SCENARIOS += [workers_after_recovery, revoked_while_frozen, locked_out_while_away, revoked_at_fenced_primary]
     SCENARIOS += [revoked_while_frozen_in_redis_mode, user_changed_while_leader_frozen]
     SCENARIOS += [row_after_switch_over, row_without_quorum, workers_right_after_crash]
-    main({scenario.__name__: (scenario, Cluster) for scenario in SCENARIOS})
+    main({scenario.__name__: (scenario, changing_cluster) for scenario in SCENARIOS})

@@ -49,7 +49,7 @@ def isolated_copy(region):
     region.write()
     region.run("vencejo", "restore", "all.backup", "--node", "n1", "--as-copy")
     region.restart_node(0)
-    region.nodes[1] = region.spawn("vencejo", "serve", "--node", "n2", "--join", f"{region.host}:7947")
+    region.start_node(1, "--join", f"{region.host}:7947")
     region.await_ready(1)
 
     def was_dialled():

@@ -447,8 +447,7 @@ def majority(cluster):
 
 def watched(cluster):
     """A node applies a changed file by itself, but neither half of one, nor one that loses data."""
-    cluster.start_node = lambda _: cluster.nodes.update({0: cluster.spawn(PROGRAM, "serve", *options)})
-    options = ("--node", "n1", "--watch-config")
+    cluster.start_node = lambda index: Cluster.start_node(cluster, index, "--watch-config")
     serve(cluster)
 
     def is_public(room):

@@ -9,12 +9,10 @@ import re
 import shutil
 import subprocess
 import sys
-import tempfile
 import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from pathlib import Path
 from typing import Any
 from urllib.request import Request, urlopen
 
@@ -28,6 +26,7 @@ from opentelemetry.sdk.trace import TracerProvider
 from websockets.sync.client import connect
 
 from ..harness.checkout import ROOT
+from ..harness.cluster import Cluster, node_name
 from ..harness.processes import free_ports, listens, running
 from ..harness.waiting import until
 
@@ -111,24 +110,13 @@ class Handler(BaseHTTPRequestHandler):
         pass
 
 
-class Node:
-    def __init__(self, name: str, folder: Path, ports: list[int]) -> None:
-        self.name, self.folder, self.log = name, folder, folder / f"{name}.log"
-        self.port, self.admin, mesh, gossip = ports
-        self.url = f"http://127.0.0.1:{self.port}"
-        self.table = (
-            f'[[node]]\nid = "{name}"\ndata_dir = "{folder / name}"\nresp_port = 0\ngateway_port = {self.port}\n'
-            f"admin_port = {self.admin}\nmesh_port = {mesh}\ngossip_port = {gossip}\n"
-        )
+class Gateway:
+    """A node, as clients and backends reach it."""
 
-    def start(self, stack: ExitStack, environment: dict[str, str]) -> None:
-        command = [sys.argv[1], "serve", "--node", self.name, "--config", self.folder / "cluster.toml"]
-        self.process = stack.enter_context(running(command, self.log, env=environment))
-
-    def is_ready(self) -> bool:
-        assert self.process.poll() is None, self.log.read_text()
-        with urlopen(f"http://127.0.0.1:{self.admin}/health/ready", timeout=30):
-            return True
+    def __init__(self, cluster: Cluster, index: int) -> None:
+        self.name, self.host, self.process = node_name(index), cluster.host, cluster.nodes[index]
+        self.port, self.admin, self.log = 8000 + 10 * index, 9000 + 10 * index, cluster.folder / f"{self.name}.log"
+        self.url = f"http://{self.host}:{self.port}"
 
     def post(self, path: str, body: object, headers: dict[str, str]) -> Any:
         headers = {"X-API-Key": KEY, "Content-Type": "application/json", **headers}
@@ -143,14 +131,14 @@ class Node:
         return [publication.get("tags", {}) for publication in history["publications"]]
 
     def metric(self, name: str) -> float:
-        with urlopen(f"http://127.0.0.1:{self.admin}/metrics", timeout=30) as reply:
+        with urlopen(f"http://{self.host}:{self.admin}/metrics", timeout=30) as reply:
             lines = re.sub(r'node="[^"]*",?', "", reply.read().decode()).splitlines()
         return sum(float(line.split()[-1]) for line in lines if line.startswith(name))
 
     @contextmanager
     def client(self, **command: object) -> Iterator[Any]:
         """A client of the Centrifugo protocol that has carried out one command."""
-        with connect(f"ws://127.0.0.1:{self.port}/connection/websocket", proxy=None) as socket:
+        with connect(f"ws://{self.host}:{self.port}/connection/websocket", proxy=None) as socket:
             for number, content in enumerate([{"connect": {}}, command], 1):
                 socket.send(json.dumps({"id": number, **content}))
                 assert "error" not in (reply := json.loads(socket.recv(30))), reply
@@ -158,29 +146,30 @@ class Node:
 
 
 @contextmanager
-def deployment(count: int = 1, **variables: str) -> Iterator[tuple[Backend, list[Node]]]:
-    with ExitStack() as stack:
-        folder, backend = Path(stack.enter_context(tempfile.TemporaryDirectory())), Backend()
-        ports = free_ports(4 * count)
-        nodes = [Node(f"n{index}", folder, ports[index::count]) for index in range(count)]
-        text = SETTINGS.replace("BACKEND", backend.url) + "".join(node.table for node in nodes)
+def deployment(count: int = 1, **variables: str) -> Iterator[tuple[Backend, list[Gateway]]]:
+    with Cluster() as site:
+        backend = Backend()
+        text = SETTINGS.replace("BACKEND", backend.url) + f'admin.host = "{site.host}"\n'
         if "REDIS_URL" in variables:
             text = "\n".join(line for line in text.splitlines() if "hooked" not in line)
-        (folder / "cluster.toml").write_text(text)
+        site.write_settings({}, {index: {"resp_port": 0} for index in range(count)})
+        file = site.folder / "cluster.toml"
+        file.write_text(f"{text}\n{file.read_text()}")
         environment = {
             "VENCEJO_OPENTELEMETRY_ENABLED": "true",
             "VENCEJO_CLUSTER_MODE": "cluster" if count > 1 else "standalone",
             "OTEL_EXPORTER_OTLP_ENDPOINT": backend.url,
             "OTEL_BSP_SCHEDULE_DELAY": "20",
         }
-        for node in nodes:
-            node.start(stack, environment | variables)
-        for node in nodes:
-            until(node.is_ready, "a ready node", ignoring=[OSError])
-        yield backend, nodes
+        site.environment, site.has_own_logs = environment | variables, True
+        for index in range(count):
+            site.start_node(index)
+        for index in range(count):
+            site.await_ready(index)
+        yield backend, [Gateway(site, index) for index in range(count)]
 
 
-def follow_example(backend: Backend, nodes: list[Node]) -> dict[str, str]:
+def follow_example(backend: Backend, nodes: list[Gateway]) -> dict[str, str]:
     """Runs the manual's example with a subscriber on each node, and returns the message's tags."""
     example: dict[str, Any] = {}
     exec(MANUAL.read_text().split("```python\n")[1].split("```")[0], example)
@@ -248,7 +237,7 @@ def standalone() -> None:
         tags = {"traceparent": parent(3), "tracestate": "a=b", "correlation_id": "order-7"}
         node.post("/api/batch", {"commands": [{"broadcast": {"channels": ["a", "b"], "data": 1}}]}, headers)
         node.post("/streams/c", [1], headers)
-        signer = pusher.Pusher("1", "shop", "a-secret-for-trials-only", host="127.0.0.1", port=node.port, ssl=False)
+        signer = pusher.Pusher("1", "shop", "a-secret-for-trials-only", host=node.host, port=node.port, ssl=False)
         signed = signer._pusher_client.trigger.make_request("d", "shipped", {})
         urlopen(Request(signed.url, signed.body, signed.headers | headers), timeout=30).close()
         assert [node.tags(room) for room in "abc"] == [[tags]] * 3

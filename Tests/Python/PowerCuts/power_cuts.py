@@ -18,7 +18,7 @@ import time
 from collections import Counter, defaultdict
 from pathlib import Path
 
-from ..harness.cluster import API_KEY, PROGRAM, Cluster
+from ..harness.cluster import API_KEY, Cluster
 from ..harness.processes import TIED
 from ..harness.waiting import until
 from .disks import Disk
@@ -28,7 +28,7 @@ from .ways import SETTINGS, WAYS, Ports
 class Site(Cluster):
     def __init__(self, count):
         super().__init__()
-        self.library = self.folder / "platter.so"
+        self.wrapper, self.library = TIED, self.folder / "platter.so"
         self.run("cc", "-shared", "-fPIC", "-o", self.library, Path(__file__).with_name("platter.c"))
         self.disks = [Disk(self.folder / f"data/n{n}", self.folder / f"platter{n}") for n in range(1, count + 1)]
         self.ports = [Ports(self.host, index) for index in range(count)]
@@ -36,8 +36,7 @@ class Site(Cluster):
     def start_node(self, index):
         disk = self.disks[index]
         disk.power_on()
-        environment = self.environment | {"LD_PRELOAD": str(self.library), "PLATTER": str(disk.platter)}
-        self.nodes[index] = self.spawn(*TIED, PROGRAM, "serve", "--node", f"n{index + 1}", env=environment)
+        super().start_node(index, LD_PRELOAD=str(self.library), PLATTER=str(disk.platter))
 
     def power_on(self, sync):
         settings = {"auth_api_key": API_KEY, "log_sync": sync, "keys_sync": sync, "log_wal_file_size": "1MiB"}
@@ -45,8 +44,7 @@ class Site(Cluster):
 
     def lose_power(self, is_torn):
         for ending in signal.SIGSTOP, signal.SIGKILL:
-            for process in self.nodes.values():
-                process.send_signal(ending)
+            self.signal(ending)
         for process, disk in zip(self.nodes.values(), self.disks):
             process.wait()
             disk.lose_power(is_torn)

@@ -5,19 +5,20 @@ from concurrent.futures import ThreadPoolExecutor
 
 import redis
 
-from ..harness.cluster import PROGRAM, Cluster, main
+from ..harness.cluster import Cluster, main
 from ..harness.waiting import until
 
 MIB = 1 << 20
+# A reply may have 64 MiB, and those that wait in a node 192 MiB.
+LARGE = [f"--as={1024 * MIB}"]
+# A reply may have 31 MiB, and those that wait in a node 93 MiB.
+SMALL = [f"--as={400 * MIB}", f"--stack={MIB}"]
 
 
 class Limited(Cluster):
-    """Nodes with 1 GiB of address space. A reply may have 64 MiB, and those that wait in a node 192 MiB."""
-
-    limits = (f"--as={1024 * MIB}",)
-
-    def start_node(self, index):
-        self.nodes[index] = self.spawn("prlimit", *self.limits, PROGRAM, "serve", "--node", f"n{index + 1}")
+    def __init__(self, limits=LARGE):
+        super().__init__()
+        self.wrapper = ["prlimit", *limits]
 
     def client(self, index):
         return redis.Redis(self.host, 6379 + index, socket_timeout=60, retry=None)
@@ -34,15 +35,6 @@ class Limited(Cluster):
         script = "return #redis.call('mget', unpack(ARGV))"
         self.client(0).set("probe", b"x" * MIB)
         until(lambda: "too long" in str(outcome(self.client(0).eval, script, 0, *["probe"] * 70)), "limits in the log")
-
-    def check_alive(self):
-        assert all(node.poll() is None for node in self.nodes.values()), self.log()[-3000:]
-
-
-class Small(Limited):
-    """Nodes with 400 MiB. A reply may have 31 MiB, and those that wait in a node 93 MiB."""
-
-    limits = (f"--as={400 * MIB}", f"--stack={MIB}")
 
 
 def outcome(call, *arguments):
@@ -80,7 +72,7 @@ def quick(cluster):
     # Each write runs once and in its place, although the batch is cut.
     mixed = cluster.send(0, [("INCR", "n"), ("GET", "big")] * 9 + [("PING",)])
     assert read(mixed, 19) == [reply for number in range(1, 10) for reply in (number, size)] + [4]
-    cluster.check_alive()
+    cluster.check_running()
 
 
 def drill(cluster):
@@ -122,7 +114,7 @@ def drill(cluster):
     growth = "local s = string.rep('x', 30000000) for i = 1, 100 do redis.call('set', 'grown:' .. i, s) end"
     assert "free memory" in str(outcome(client.eval, growth, 0))
     time.sleep(2)
-    cluster.check_alive()
+    cluster.check_running()
 
 
 def logged_pipelines(cluster, nodes):
@@ -155,21 +147,21 @@ def logged_pipelines(cluster, nodes):
         assert renew(0, node, True) == [MIB, True] * 20
         for connection in stalled:
             connection.disconnect()
-    cluster.check_alive()
+    cluster.check_running()
 
     for node in range(nodes):
         cluster.nodes[node].kill()
         cluster.nodes[node].wait()
         cluster.restart_node(node)
         assert int(cluster.client(node).get("rounds")) == 12 * len(rounds) + nodes
-    cluster.check_alive()
+    cluster.check_running()
 
 
 main(
     {
         "quick": (quick, Limited),
         "drill": (drill, Limited),
-        "alone": (lambda cluster: logged_pipelines(cluster, nodes=1), Small),
-        "cluster": (lambda cluster: logged_pipelines(cluster, nodes=3), Small),
+        "alone": (lambda cluster: logged_pipelines(cluster, nodes=1), lambda: Limited(SMALL)),
+        "cluster": (lambda cluster: logged_pipelines(cluster, nodes=3), lambda: Limited(SMALL)),
     }
 )

@@ -16,7 +16,7 @@ from redis.backoff import ConstantBackoff, NoBackoff
 from redis.retry import Retry
 
 from ..harness.balancer import HAPROXY, haproxy_sample
-from ..harness.cluster import PROGRAM, Cluster, main
+from ..harness.cluster import Cluster, main
 from ..harness.waiting import until
 
 NODES = ["n1", "n2", "n3"]
@@ -46,11 +46,11 @@ class Site(Cluster):
         self.environment.update({"VENCEJO_" + name.upper(): str(value) for name, value in settings.items()})
         self.password = self.environment["VENCEJO_RESP_PASSWORD"]
         for name in NODES:
-            self.install(self.folder / "made" / name)
+            self.adapt(self.folder / "made" / name)
             self.start_node(name)
         self.start_balancer()
 
-    def install(self, folder):
+    def adapt(self, folder):
         def address(match):
             usual = {"gateway": 8000, "resp": 6379, "mesh": 7946, "admin": 9000, "sentinel": int(match[3])}
             ports = "".join(f"{kind}_port = {port(number, match[1])}\n" for kind, number in usual.items())
@@ -62,7 +62,7 @@ class Site(Cluster):
         (folder / "cluster.toml").write_text(text)
 
     def start_node(self, name):
-        self.nodes[name] = self.spawn(PROGRAM, "serve", "--node", name, "--config", f"made/{name}/cluster.toml")
+        super().start_node(name, "--config", f"made/{name}/cluster.toml")
 
     def start_balancer(self):
         pem = "".join((self.folder / f"made/n1/server.{kind}").read_text() for kind in ["crt", "key"])

@@ -13,8 +13,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 
-from ..harness.cluster import API_KEY, PROGRAM, Cluster
-from ..harness.processes import halt
+from ..harness.cluster import API_KEY, Cluster
 from ..harness.waiting import until
 
 NODES, BATCH, VALUE = range(3), 2000, "v" * 100
@@ -35,10 +34,6 @@ def set_key(number: int) -> list[str]:
 
 
 class Filler(Cluster):
-    def start_node(self, index: int) -> None:
-        limit = f"--as={int(sys.argv[2]) << 20}"
-        self.nodes[index] = self.spawn("prlimit", limit, PROGRAM, "serve", "--node", f"n{index + 1}")
-
     def size(self, index: int, field: str = "VmSize") -> int:
         return int(re.search(rf"{field}:\s*(\d+)", Path(f"/proc/{self.nodes[index].pid}/status").read_text())[1]) << 10
 
@@ -109,8 +104,7 @@ class Filler(Cluster):
             assert self.ask([["EXISTS", "none", *sample]], node) == [f":{len(sample)}"]
 
     def restart_all(self) -> None:
-        for node in self.nodes.values():
-            halt(node)
+        self.kill()
         for index in NODES:
             self.start_node(index)
         # Three nodes on two cores replay millions of rooms.
@@ -131,6 +125,7 @@ class Filler(Cluster):
 def drill(cluster: Filler) -> None:
     shipped, cluster.base = cluster.base.read_text(), cluster.folder / "base.toml"
     cluster.base.write_text(shipped.replace("store_redis_publishes = false", "store_redis_publishes = true"))
+    cluster.wrapper = ["prlimit", f"--as={int(sys.argv[2]) << 20}"]
     cluster.serve(nodes=3, auth_api_key=API_KEY, cluster_partitions=64, cluster_threads=2)
     cluster.report("started")
 

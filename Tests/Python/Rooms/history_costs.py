@@ -12,14 +12,13 @@ import os
 import random
 import socket
 import sys
-import tempfile
 import time
 from pathlib import Path
 
-from ..harness.processes import free_ports, halt, spawn
+from ..harness.cluster import PROGRAM, Cluster
+from ..harness.processes import free_ports
 from ..harness.waiting import until
 
-VENCEJO = os.path.abspath(sys.argv[1])
 KEY = "history-costs-0123456789abcdef"
 LARGE = 30_000
 # A block ends with the entry that fills its 64 KiB.
@@ -27,12 +26,14 @@ BLOCK = (64 << 10) + LARGE + 200
 SLACK = 256 << 10
 
 
-class Node:
-    def __init__(self, folder):
-        self.folder, self.process = Path(folder), None
+class Meter(Cluster):
+    """One node, and what it reads and writes."""
+
+    def __init__(self):
+        super().__init__(host="127.0.0.1")
         self.ports = dict(zip(["gateway", "resp", "mesh", "gossip", "admin"], free_ports(5)))
 
-    def start(self, program=VENCEJO, cluster=""):
+    def start(self, program=PROGRAM, cluster=""):
         self.kill()
         ports = "\n".join(f"{name}_port = {port}" for name, port in self.ports.items())
         (self.folder / "cluster.toml").write_text(f"""
@@ -54,20 +55,16 @@ class Node:
             anonymous_publish = true
             retention = {{ bytes = 0, count = 0 }}
             """)
-        command = [program, "serve", "--config", self.folder / "cluster.toml", "--node", "n1"]
-        self.process = spawn(command, self.folder / "log")
-        until(self.is_serving, lambda: (self.folder / "log").read_text()[-2000:], 200, 0.1)
+        self.install(program)
+        self.start_node(0)
+        until(self.is_serving, self.recent_output, 200, 0.1)
 
     def is_serving(self):
-        assert self.process.poll() is None, (self.folder / "log").read_text()[-2000:]
+        self.check_running()
         try:
             return "result" in answer(self.ask("history", channel="none", limit=0))
         except (OSError, ValueError):
             return False
-
-    def kill(self):
-        if self.process:
-            halt(self.process)
 
     def ask(self, method, **fields):
         body = json.dumps(fields)
@@ -86,7 +83,7 @@ class Node:
                 assert all(replies.readline().startswith(b":") for _ in part), "a publish has failed"
 
     def figure(self, name):
-        lines = Path(f"/proc/{self.process.pid}/io").read_text().splitlines()
+        lines = Path(f"/proc/{self.nodes[0].pid}/io").read_text().splitlines()
         return int(dict(line.split(": ") for line in lines)[name])
 
     def settle(self):
@@ -165,14 +162,14 @@ def rollback(node, earlier, level):
     pinned = f"highest_feature_level = {level}"
     node.start(earlier, pinned)
     spread(node, range(1, 61), 70)
-    node.start(VENCEJO, pinned)
+    node.start(PROGRAM, pinned)
     check_pages(node, 60, "upgraded")
     spread(node, range(61, 81), 70)
     node.start(earlier, pinned)
     spread(node, range(81, 91), 10)
-    node.start(VENCEJO)
+    node.start(PROGRAM)
     check_pages(node, 90, "upgraded again")
-    node.start(VENCEJO)
+    node.start(PROGRAM)
     node.settle()
     print(f"the restart has read {node.figure('rchar') >> 20} MiB")
     assert node.figure("rchar") < 140 << 20, "the index was not saved"
@@ -188,10 +185,6 @@ def writes(node, count="500000"):
     print(f"{node.figure('wchar') / int(count):.1f} bytes written per publish")
 
 
-with tempfile.TemporaryDirectory() as directory:
-    server = Node(directory)
-    try:
-        {"pages": pages, "crowd": crowd, "rollback": rollback, "writes": writes}[sys.argv[2]](server, *sys.argv[3:])
-    finally:
-        server.kill()
+with Meter() as server:
+    {"pages": pages, "crowd": crowd, "rollback": rollback, "writes": writes}[sys.argv[2]](server, *sys.argv[3:])
 print("passed")

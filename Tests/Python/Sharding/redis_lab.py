@@ -11,6 +11,7 @@ from typing import Any
 
 import redis
 
+from ..harness.cluster import Cluster
 from ..harness.processes import TIED, halt, spawn
 from ..harness.waiting import until_async
 
@@ -105,10 +106,15 @@ class RedisCluster:
         return next(server for server in self.servers if server.port == port)
 
 
-class Nodes:
+class Nodes(Cluster):
+    """Two nodes in Redis mode, in a folder of their own below `root`."""
+
     def __init__(self, program: str, root: Path, topology: str, servers: list[Server], extra: str = "") -> None:
-        self.program, self.gateways = program, [next(PORTS), next(PORTS)]
-        self.file = root / f"nodes-{self.gateways[0]}.toml"
+        self.gateways = [next(PORTS), next(PORTS)]
+        folder = root / f"nodes-{self.gateways[0]}"
+        folder.mkdir()
+        super().__init__(os.path.abspath(program), "127.0.0.1", folder)
+        self.wrapper, self.has_own_logs, self.file = TIED, True, folder / "cluster.toml"
         text = f"""
             cluster = {{ backplane = "redis", threads = 1, replication_factor = 1, secret = "{"s" * 32}" }}
             [redis]
@@ -126,19 +132,14 @@ class Nodes:
             text += f"gateway_port = {gateway}\nresp_port = 0\n"
             text += "".join(f"{kind}_port = {next(PORTS)}\n" for kind in ("admin", "mesh", "gossip"))
         self.file.write_text(text)
-        self.processes = [
-            launch([program, "serve", "--node", f"n{index}", "--config", str(self.file)], root / f"node-{gateway}.log")
-            for index, gateway in enumerate(self.gateways)
-        ]
+        for name in "n0", "n1":
+            self.start_node(name, "--config", self.file)
 
-    def run(self, *words: str) -> subprocess.CompletedProcess[str]:
+    def command(self, *words: str) -> subprocess.CompletedProcess[str]:
         arguments = [self.program, *words, "--config", str(self.file)]
         return subprocess.run(arguments, capture_output=True, text=True, env=ENVIRONMENT, timeout=60, check=False)
 
     async def report(self, code: int, text: str = "") -> None:
         """Waits until `vencejo status` exits with `code` and prints `text`."""
-        await until(lambda: (s := self.run("status")).returncode == code and text in s.stdout, f"status {code}: {text}")
-
-    def stop(self) -> None:
-        for process in self.processes:
-            halt(process)
+        wanted = f"status {code}: {text}"
+        await until(lambda: (s := self.command("status")).returncode == code and text in s.stdout, wanted)

@@ -257,7 +257,7 @@ async def round_trip(root: Path) -> None:
         await client.ask("ack", channel=room, **position)
     await until(lambda: all("consumer:c" in str(home("XINFO", "GROUPS", key(room))) for room in STORED[:2]), "cursors")
     await client.socket.close()
-    nodes.stop()
+    nodes.kill()
 
     # These nodes do not use the room that stays, but see its master import a slot.
     nodes, client = await start()
@@ -267,7 +267,7 @@ async def round_trip(root: Path) -> None:
         await asyncio.sleep(2)
     await until(lambda: stamps() != before, "the unused stream gets a new stamp")
     await client.socket.close()
-    nodes.stop()
+    nodes.kill()
     nodes, client = await start()
     assert await recovers(client, stayed)
 
@@ -275,7 +275,7 @@ async def round_trip(root: Path) -> None:
     away("SAVE")
     assert "publish" in await client.ask("publish", channel=moved, data="lost")
     await client.socket.close()
-    nodes.stop()
+    nodes.kill()
     cluster.servers.pop().kill()
     away.kill()
     away.start()
@@ -324,8 +324,8 @@ async def independent(root: Path) -> None:
     await load.check(is_lossless=True, rooms=others)
     assert all(client.gaps == set(homes[victim]) for client in load.clients)
     await nodes.report(0)
-    Nodes(VENCEJO, root, "sharded", servers[:2])
-    await nodes.report(1, "different list of servers")
+    with Nodes(VENCEJO, root, "sharded", servers[:2]):
+        await nodes.report(1, "different list of servers")
 
 
 async def classes(root: Path) -> None:
@@ -335,7 +335,7 @@ async def classes(root: Path) -> None:
     swapped = {"guaranteed": "best_effort", "best_effort": "guaranteed"}
     for turn in range(2):
         nodes.file.write_text(re.sub("|".join(swapped), lambda found: swapped[found[0]], nodes.file.read_text()))
-        assert (await asyncio.to_thread(nodes.run, "reload")).returncode == 0
+        assert (await asyncio.to_thread(nodes.command, "reload")).returncode == 0
         await load.flows(f"after reload {turn}")
     await load.check(is_lossless=False, rooms=[])
     for client, room in itertools.product(load.clients, STORED + BEST_EFFORT):
@@ -355,9 +355,9 @@ async def mistakes(root: Path) -> None:
     ):
         nodes = Nodes(VENCEJO, root, topology, servers)
         await nodes.report(code, status)
-        report = nodes.run("doctor", "--node", "n0").stdout
+        report = nodes.command("doctor", "--node", "n0").stdout
         assert doctor in report, report
-        nodes.stop()
+        nodes.kill()
     whole("ACL", "SETUSER", "vencejo", "resetpass", ">other", "-cluster|info")
     nodes = Nodes(VENCEJO, root, "cluster", [whole])
     await nodes.report(1, f"{whole.address}: Redis refused: WRONGPASS")
@@ -370,7 +370,7 @@ with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as directory:
         scenarios = (resharding, round_trip, failover, independent, classes, mistakes)
         asyncio.run({function.__name__: function for function in scenarios}[SCENARIO](Path(directory)))
     except Exception:
-        for path in Path(directory).glob("node-*.log"):
+        for path in Path(directory).glob("nodes-*/n?.log"):
             print(*path.read_text().splitlines()[-25:], sep="\n")
         raise
 print("good")

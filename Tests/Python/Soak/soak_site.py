@@ -11,11 +11,11 @@ from ..harness.clients import exchange
 from ..harness.cluster import API_KEY, PROGRAM, SECRET, Cluster
 from ..harness.waiting import until
 from ..Rules.cells import ADMIN, BACKEND, HEARTBEAT, toml
-from ..Rules.ways import APPS, GATEWAY, PATIENCE, REDIS
+from ..Rules.ways import APPS, PATIENCE
 
 PRIMARY = ["n1", "n2", "n3"]
 NODES = [*PRIMARY, "standby"]
-PORTS = {"gateway": GATEWAY, "admin": ADMIN, "resp": REDIS, "mesh": 7846, "region": 7950}
+MESH, REGION = 7846, 7950
 PASSWORD = "an-admin-password-of-the-tests-only"
 HOOK = f"http://localhost:{BACKEND}/"
 SETTINGS = {
@@ -84,8 +84,7 @@ class Site(Cluster):
         self.environment["OTEL_EXPORTER_OTLP_ENDPOINT"] = self.localize(HOOK)
         for node in NODES:
             file = "cluster.toml" if node in PRIMARY else "standby.toml"
-            audit = f"VENCEJO_ADMIN_AUDIT_LOG={node}.audit"
-            self.nodes[node] = self.spawn("env", audit, PROGRAM, "serve", "--config", file, "--node", node)
+            self.start_node(node, "--config", file, VENCEJO_ADMIN_AUDIT_LOG=f"{node}.audit")
         for node in NODES:
             self.await_url(f"http://localhost:{port(ADMIN, node)}/health/ready", self.nodes[node])
 
@@ -94,13 +93,11 @@ class Site(Cluster):
             "cluster.secret": f"the secret of the {role} cluster",
             "cluster.replication_factor": len(nodes),
             "region.initial_role": role,
-            "region.peers": [f"localhost:{port(PORTS['region'], node)}" for node in NODES if node not in nodes],
+            "region.peers": [f"localhost:{port(REGION, node)}" for node in NODES if node not in nodes],
         }
-        lines = [f"{name} = {json.dumps(value)}" for name, value in settings.items()]
-        for node in nodes:
-            ports = {name + "_port": port(base, node) for name, base in PORTS.items()}
-            lines.append(toml("node", id=node, zone=node, host="localhost", data_dir=node, **ports))
-        (self.folder / file).write_text("\n".join(lines + tables).replace("localhost", self.host))
+        keys = {node: {"id": node, "zone": node, "data_dir": node, "mesh_port": port(MESH, node)} for node in nodes}
+        self.write_settings(settings, {NODES.index(node): keys[node] for node in nodes}, "\n".join(tables), file)
+        (self.folder / file).write_text((self.folder / file).read_text().replace("localhost", self.host))
 
     def start_database(self) -> list[str]:
         if not database.SERVERS:

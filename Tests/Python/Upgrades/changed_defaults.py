@@ -8,7 +8,6 @@ import json
 import os
 import re
 import secrets
-import signal
 import ssl
 import subprocess
 import textwrap
@@ -67,9 +66,6 @@ class Upgrade(Cluster):
     def file(self, node):
         return self.folder / f"n{node + 1}.toml"
 
-    def command(self, program, node):
-        return [program, "serve", "--node", f"n{node + 1}", "--config", self.file(node)]
-
     def ask(self, kind, node, path, body=None, headers=None):
         address = self.host, port(kind, node)
         link = HTTPSConnection(*address, timeout=30, context=TRUSTING) if self.tls else HTTPConnection(*address, 30)
@@ -80,11 +76,12 @@ class Upgrade(Cluster):
         return json.loads(self.ask("admin", node, "/status", headers=password)[1])
 
     def start(self, program, nodes):
+        self.install(program)
         for node in nodes:
-            self.nodes[node] = self.spawn(*self.command(program, node))
+            self.start_node(node, "--config", self.file(node))
 
         def is_healthy():
-            assert all(process.poll() is None for process in self.nodes.values()), self.log()[-3000:]
+            self.check_running()
             checks = itertools.product(NODES, ["/health/ready", "/health/cluster"])
             return all(self.ask("admin", node, path)[0] == 200 for node, path in checks)
 
@@ -95,8 +92,7 @@ class Upgrade(Cluster):
     def stop(self, node):
         with self.balancer:
             self.serving.remove(node)
-        self.nodes[node].send_signal(signal.SIGTERM)
-        assert self.nodes[node].wait(90) == 0
+        assert self.stop_node(node, 90) == 0
 
     def replace(self, node, program):
         self.stop(node)
@@ -210,7 +206,7 @@ def chart(cluster):
 
         # A pod does not start without the choices, which is what stops Argo CD.
         cluster.stop(2)
-        refusal = cluster.run(*cluster.command(PROGRAM, 2), check=False)
+        refusal = cluster.run(PROGRAM, "serve", "--node", "n3", "--config", cluster.file(2), check=False)
         kept = re.findall(r"# or set (\w+)=(.*)", refusal)[::2]
         assert len(kept) == 3, refusal
         cluster.environment |= {name: value.replace("<the value of api_key>", api_key) for name, value in kept}

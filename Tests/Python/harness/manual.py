@@ -90,10 +90,6 @@ class Page(Cluster):
     def await_health(self) -> None:
         until(lambda: self.shell("vencejo status >/dev/null 2>&1 && echo healthy", check=False))
 
-    def stop_node(self, index: int) -> None:
-        self.nodes[index].terminate()
-        self.nodes[index].wait(60)
-
     def console(self, text: str) -> None:
         """Runs the commands after `$`, and compares their output with the lines below them."""
         for step in re.split(r"(?m)^\$ ", text)[1:]:

@@ -16,10 +16,10 @@ from websockets.sync.client import ClientConnection, connect
 from .checkout import ROOT
 from .clients import exchange
 from .cluster import API_KEY, Cluster
-from .processes import halt
 from .waiting import until as wait
 
 SECRET = "a-region-secret-of-the-tests-only"
+GOSSIP = 7947
 NAMESPACES = "".join(
     f'[[namespace]]\nprefix = "{prefix}"\n{line}\nanonymous_subscribe = true\nanonymous_publish = true\n'
     for prefix, line in [("", 'class = "guaranteed"'), ("live", 'class = "best_effort"'), ("table", "keyed = true")]
@@ -43,14 +43,6 @@ class Region(Cluster):
             "region.secret": SECRET, "region.move_clients_after": "1s", "region.switchover_timeout": "40s",
         }
 
-    def install(self, program: str) -> None:
-        """Chooses the program for commands, and for the nodes that start from now on."""
-        (self.folder / "vencejo").unlink()
-        (self.folder / "vencejo").symlink_to(program)
-
-    def start_node(self, index: int) -> None:
-        self.nodes[index] = self.spawn("vencejo", "serve", "--node", f"n{index + 1}")
-
     def level(self) -> int:
         return json.loads(self.http(9000, "/status")[1])["featureLevel"]
 
@@ -64,6 +56,7 @@ class Region(Cluster):
     def add_standby(self, size: int = 1) -> Self:
         """Returns a standby that has yet to be started."""
         standby = self.enter_context(type(self)())
+        standby.wrapper, standby.has_own_logs, standby.patience = self.wrapper, self.has_own_logs, self.patience
         standby.size, standby.settings["region.initial_role"] = size, "standby"
         files = self.certificate()
         for one, other in [(self, standby), (standby, self)]:
@@ -72,12 +65,7 @@ class Region(Cluster):
 
     def write(self, changes: dict[str, Any] | None = None) -> None:
         settings = self.settings | {"cluster.replication_factor": self.size} | (changes or {})
-        lines = [f"{name} = {json.dumps(value)}" for name, value in settings.items()]
-        ports = {"gateway": 8000, "admin": 9000, "mesh": 7946, "resp": 6379, "region": 7950}
-        for n in range(self.size):
-            lines += ["[[node]]", f'id = "n{n + 1}"', f'host = "{self.host}"', f'data_dir = "data/n{n + 1}"']
-            lines += [f"{name}_port = {port + 10 * n}" for name, port in ports.items()]
-        (self.folder / "cluster.toml").write_text("\n".join([*lines, self.tables]))
+        self.write_settings(settings, {index: {} for index in range(self.size)}, self.tables)
 
     def start(self, changes: dict[str, Any] | None = None, path: str = "/health/ready") -> None:
         """Starts all nodes, and waits until each answers at the path of its admin port."""
@@ -86,17 +74,14 @@ class Region(Cluster):
             self.start_node(index)
         for index, node in self.nodes.items():
             self.await_url(f"http://localhost:{9000 + 10 * index}{path}", node)
+            self.check_running()
         until(lambda: self.level() >= 4)
 
-    def signal(self, number: int) -> None:
-        for node in self.nodes.values():
-            node.send_signal(number)
-
-    def kill(self, erase: bool = False) -> None:
-        for node in self.nodes.values():
-            halt(node)
-        if erase:
-            self.run("rm", "-r", "data")
+    def join(self) -> None:
+        """Starts one more node, without waiting for it."""
+        self.size += 1
+        self.write({"cluster.replication_factor": self.size - 1})
+        self.start_node(self.size - 1, "--join", f"{self.host}:{GOSSIP}")
 
     def http(self, port: int, path: str, body: Any = None, method: str | None = None) -> tuple[int, str]:
         headers = {"X-API-Key": API_KEY, "Content-Type": "application/json"}
