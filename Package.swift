@@ -223,7 +223,7 @@ targets["Tests/Messaging"] = [
     suite("BrokerTests", ["Broker", "PostgresOutbox", "TestKit"]),
     suite("FanOutTests", ["FanOut", "Primitives"]),
     suite("HistoryCheckerTests", ["HistoryChecker", "TestKit"]),
-    suite("PeerProtocolTests", ["PeerProtocol"]),
+    suite("PeerProtocolTests", ["PeerSamples"]),
 ]
 targets["Tests/Web"] = [
     suite("ClientProtocolTests", ["ClientProtocol", "TestKit"]),
@@ -249,7 +249,10 @@ targets["Tests/Tools"] = [
     suite("ToolsTests", ["ServerKit", "vencejo"]),
 ]
 targets["Tests/Fuzzing"] = [
-    shell("Harnesses", ["BackupLogs", "DiskSimulation", "RedisImport", "SWIM", "TOML", "Tokens", "WebSocket"]),
+    shell(
+        "Harnesses",
+        ["BackupLogs", "DiskSimulation", "PeerSamples", "RedisImport", "SWIM", "TOML", "Tokens", "WebSocket"]
+    ),
     suite("FuzzingTests", ["Harnesses"]),
 ]
 if fuzzes {
@@ -259,6 +262,7 @@ if fuzzes {
 }
 targets["Tests/Support"] = [
     .target(name: "CTestLimits"),
+    shell("PeerSamples", ["PeerProtocol"]),
     shell("TestKit", ["CPosixShims", "CTestLimits", "Locks"]),
     // It has no tests. As a library, its `@testable` imports would break `swift build -c release`.
     suite("ServerKit", ["Backup", "Node", "TestKit"]),
@@ -329,7 +333,7 @@ let wanted = closure(suites ?? Array(uses.keys))
 let prefixed: Set = [
     "Assets", "BackupLogs", "CTestLimits", "Channels", "CommandKit", "Detours", "Erasure", "ErasureTool", "HTTP",
     "Harnesses", "JSON", "NodeAccess", "NodeData", "NodeKit", "NodeLimits", "NodeMonitoring", "NodeSettings",
-    "Postgres", "PostgresOutbox", "RESPGateway", "S3", "TestKit",
+    "PeerSamples", "Postgres", "PostgresOutbox", "RESPGateway", "S3", "TestKit",
 ]
 @MainActor func fullName(_ name: String) -> String { prefixed.contains(name) ? "Vencejo" + name : name }
 

@@ -1,4 +1,5 @@
 import PeerProtocol
+import PeerSamples
 import Primitives
 import Raft
 import Rooms

@@ -5,14 +5,14 @@ import Raft
 import Rooms
 
 /// Random peer messages of every case, for round trips and as seeds of the fuzzers.
-struct RandomMessages {
-    static let cases = 72
-    static let raftCases = 14
-    var random: Xoshiro256
+package struct RandomMessages {
+    package static let cases = 72
+    package static let raftCases = 14
+    package var random: Xoshiro256
 
-    init(seed: UInt64) { random = Xoshiro256(seed: seed) }
+    package init(seed: UInt64) { random = Xoshiro256(seed: seed) }
 
-    mutating func message(_ index: Int) -> PeerMessage {
+    package mutating func message(_ index: Int) -> PeerMessage {
         switch index {
         case 0: return .raft(group(), raft(Int(random.below(UInt64(RandomMessages.raftCases)))))
         case 1:
@@ -373,7 +373,7 @@ struct RandomMessages {
         [.replied(bytes(50)), .waits(bytes(50)), .unknown][Int(random.below(3))]
     }
 
-    mutating func raft(_ index: Int) -> RaftMessage {
+    package mutating func raft(_ index: Int) -> RaftMessage {
         let body: RaftMessage.Body
         switch index {
         case 0: body = .preVote(vote())
@@ -406,7 +406,7 @@ struct RandomMessages {
     }
 
     /// Small, medium and huge numbers, including the extremes.
-    mutating func number() -> UInt64 {
+    package mutating func number() -> UInt64 {
         switch random.below(8) {
         case 0: 0
         case 1: .max
@@ -420,7 +420,7 @@ struct RandomMessages {
     private mutating func group() -> GroupID { GroupID(rawValue: UInt32(truncatingIfNeeded: number())) }
     private mutating func node() -> NodeID? { flip() ? NodeID(random.next()) : nil }
 
-    mutating func bytes(_ limit: UInt64) -> [UInt8] {
+    package mutating func bytes(_ limit: UInt64) -> [UInt8] {
         (0..<random.below(limit + 1)).map { _ in UInt8(truncatingIfNeeded: random.next()) }
     }
 

@@ -1,1 +1,0 @@
-../../../Messaging/PeerProtocolTests/RandomMessages.swift
