@@ -181,6 +181,8 @@ extension OutgoingPublication {
         }
     }
 
+    /// An SDK also parses `data`, which drops the quotes of a string and the white space around a value. White space
+    /// inside an object or array does not cause the tag, so a publisher who needs it has to append the bytes.
     private var tagsWithBytes: [UInt8] {
         let hasMembers = tags.contains(UInt8(ascii: "\""))
         let start: [UInt8] = hasMembers ? Array(tags.dropLast()) + [UInt8(ascii: ",")] : [UInt8(ascii: "{")]

@@ -4,6 +4,9 @@ import Primitives
 import Rooms
 
 /// Keeps a client from publishing in the name of another user or of a backend.
+///
+/// Two kinds of message from `/ws` have no `info`, so SDKs see no sender: one that names no room and therefore goes to
+/// the broadcast room, and one whose `user` or `room` a publish hook has changed.
 struct Attribution {
     let identity: Identity
     let edge: ClientEdge
