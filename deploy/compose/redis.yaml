@@ -25,6 +25,7 @@ x-replica: &replica
     sh -c '[ -s redis.conf ] || echo replicaof 172.29.79.10 6379 >redis.conf;
     exec redis-server redis.conf --appendonly yes'
 
+# sentinel.conf is copied only at the first start, so make later changes with SENTINEL SET.
 x-sentinel: &sentinel
   <<: *redis
   command: >

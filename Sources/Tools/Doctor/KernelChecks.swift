@@ -16,6 +16,7 @@ struct KernelChecks {
         let tracking = "net.netfilter.nf_conntrack_max"
         var findings = [
             sysctl("net.core.somaxconn", atLeast: configuration.gateway.listenBacklog, for: "gateway.listen_backlog"),
+            // A link carries at most one buffer per round trip.
             sysctl("net.ipv4.tcp_rmem", atLeast: 1 << 20, for: "replication"),
             sysctl("net.ipv4.tcp_wmem", atLeast: 1 << 20, for: "replication"),
             sysctl("fs.file-max", atLeast: 2 * connections, for: "the connection limits"),

@@ -109,6 +109,7 @@ struct IdempotencyChecker {
         // on two nodes races with itself. If the other node has only just reserved the key, the reservation is too
         // young to take over. If both find the reservation of an append that was lost with the old master, only one
         // wins the claim.
+        // If the user may not run PTTL, every reservation looks abandoned, and the message may be stored twice.
         let remaining = values[2].number ?? 0
         let age = Int64(context.settings.idempotencyWindow.milliseconds) - remaining
         // With a short window, the key expires before it is old enough.

@@ -7,7 +7,8 @@ import Rooms
 ///
 /// The scan extends TTLs that were set under a shorter retention, or the room would be deleted too early. It also
 /// records in each stream that a planned failover or a resharding has lost nothing, because a node that starts later
-/// could not tell, and would report a gap. It deletes nothing.
+/// could not tell, and would report a gap. It deletes nothing. A pass covers a few hundred streams a second, so allow
+/// a minute, plus one per 10,000 rooms, before stopping the last node. A user who may not run SCAN gets neither repair.
 final class StreamScan {
     enum Step {
         case list
