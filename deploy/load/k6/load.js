@@ -1,4 +1,23 @@
 // The parameters, load shapes and thresholds of all scenarios (docs/operations/capacity.md#load-testing-a-deployment).
+//
+// connections.js stays connected and times pings, flood.js publishes, and resubscribe.js resumes every second.
+//
+//   URLS                    nodes or balancers, separated by commas (http://127.0.0.1:8000)
+//   SHAPE                   plateau (the default), ramp-up, ramp-down, spike or soak
+//   CLIENTS, DURATION       peak connections (100), and seconds (60, or 3600 for soak)
+//   RATE, SIZE              messages per second from each client (10), and bytes of padding in each (128)
+//   ROOM_PREFIX             stored rooms in which the clients may subscribe and publish (load-)
+//   TOKEN, API_KEY          the clients' token, and the key with which the flood schedules its messages
+//   ROOM_SIZE, ERROR_RATIO  k6 only: clients per room (10), and the fraction of clients that may fail (0.001)
+//   Thresholds              HANDSHAKE_P95_MS (250), PING_P95_MS (30), MESSAGE_P95_MS (500), TIMEOUT_MS (10000)
+//
+// From a distant region, add the round-trip time to the thresholds, and three times that for a TLS handshake.
+//
+// Gatling and JMeter take the same parameters. Their clients wait for each reply, so a slow server gets less load.
+// Copy Simulations.scala to your project's src/test/scala. JMeter 5 needs Java 11, and -G in distributed mode.
+//
+//   CLIENTS=200 mvn gatling:test -Dgatling.simulationClass=vencejo.Flood
+//   jmeter -n -f -t vencejo.jmx -JSCENARIO=flood -JCLIENTS=200 -l results.csv && ./check.py results.csv
 
 /** @type {(name: string, fallback: number) => number} */
 export function parameter(name, fallback) {
