@@ -39,9 +39,9 @@ import Testing
         #expect(used.intersection(machines) == [])
     }
 
-    @Test("ARCHITECTURE.md describes every target of Sources")
+    @Test("Sources/README.md describes every target of Sources")
     func architecture() throws {
-        let text = try Checkout.text("ARCHITECTURE.md")
+        let text = try Checkout.text("Sources/README.md")
         for target in try Manifest.whole.get().targets where target.path.hasPrefix("Sources/") {
             #expect(text.contains("`\(target.name)`"), "\(target.name) is missing")
         }
