@@ -44,6 +44,7 @@ services:
     volumes:
       - ./prometheus.yml:/etc/prometheus/prometheus.yml:ro
       - ../prometheus/rules.yml:/etc/prometheus/rules.yml:ro
+      - ../prometheus/rules-extra.yml:/etc/prometheus/rules-extra.yml:ro
       - prometheus:/prometheus
 
   grafana:

@@ -3,7 +3,7 @@ global:
   scrape_interval: 10s
   evaluation_interval: 10s
 
-rule_files: [rules.yml]
+rule_files: [rules.yml]  # For all alerts: [rules.yml, rules-extra.yml]
 
 scrape_configs:
   - job_name: vencejo

@@ -7,6 +7,7 @@ global:
     # Where the docs folder is, with a trailing slash. Alerts link to their runbooks below it.
     vencejo_docs: file:///usr/share/doc/vencejo/
 
+# The alerts that need a person. Add rules-extra.yml for all the other conditions that nodes report.
 rule_files: [rules.yml]
 
 scrape_configs:

@@ -1,5 +1,5 @@
 # Generated from ConditionCatalogue.swift by ConditionTests.
-rule_files: [rules.yml]
+rule_files: [rules.yml, rules-extra.yml]
 evaluation_interval: 30s
 tests:
   - name: NodeUnreachable

@@ -106,6 +106,7 @@ restore:
 monitoring:
   enabled: false
   labels: {}  # What your Prometheus selects them by.
+  extraRules: false  # Adds the alerts of rules-extra.yml to those that need a person.
 
 # Needs a custom metrics API that serves the pods' metrics. `replicas` is the minimum.
 autoscaling:

@@ -4,8 +4,23 @@ import Admin
 enum ConditionFiles {
     private static let header = "# Generated from ConditionCatalogue.swift by ConditionTests.\n"
 
-    static var rules: String {
-        let rules = ConditionCatalogue.all.map { condition in
+    /// The warnings that need a person although nothing is down yet: data is at risk, or an outage is on its way.
+    static let defaultWarnings: Set<String> = [
+        "ReplicasDiverged", "ClusterReplaced", "BackupFailed", "BackupOverdue", "CertificateExpiring", "StandbyLagging",
+        "DiskFilling", "RequestsFailing",
+    ]
+
+    /// Whether the condition is in rules.yml, which every installation loads, or else in rules-extra.yml.
+    static func isDefault(_ condition: Condition) -> Bool {
+        condition.severity == .critical || defaultWarnings.contains(condition.name)
+    }
+
+    static var rules: String { group("vencejo", of: ConditionCatalogue.all.filter { isDefault($0) }) }
+
+    static var extraRules: String { group("vencejo-extra", of: ConditionCatalogue.all.filter { !isDefault($0) }) }
+
+    private static func group(_ name: String, of conditions: [Condition]) -> String {
+        let rules = conditions.map { condition in
             """
                   - alert: Vencejo\(condition.name)
                     expr: |-
@@ -20,7 +35,7 @@ enum ConditionFiles {
 
             """
         }
-        return header + "groups:\n  - name: vencejo\n    rules:\n" + rules.joined(separator: "\n")
+        return header + "groups:\n  - name: \(name)\n    rules:\n" + rules.joined(separator: "\n")
     }
 
     static var ruleTests: String {
@@ -56,11 +71,11 @@ enum ConditionFiles {
 
                 """
         }
-        return header + "rule_files: [rules.yml]\nevaluation_interval: \(interval)s\ntests:\n"
+        return header + "rule_files: [rules.yml, rules-extra.yml]\nevaluation_interval: \(interval)s\ntests:\n"
             + tests.joined(separator: "\n")
     }
 
-    /// Rewrites the quotation that opens each condition's section.
+    /// Rewrites the quotation that opens the section of each condition that has one.
     static func runbooks(from page: String) -> String {
         var section: Condition?
         return page.split(separator: "\n", omittingEmptySubsequences: false).map { line -> String in

@@ -10,10 +10,12 @@ import Testing
     func files() throws {
         let page = try Checkout.text("docs/operations/runbooks.md")
         try GeneratedPage(path: "deploy/prometheus/rules.yml").check(whole: ConditionFiles.rules)
+        try GeneratedPage(path: "deploy/prometheus/rules-extra.yml").check(whole: ConditionFiles.extraRules)
         try GeneratedPage(path: "deploy/prometheus/rules_test.yml").check(whole: ConditionFiles.ruleTests)
         try GeneratedPage(path: "docs/operations/runbooks.md").check(whole: ConditionFiles.runbooks(from: page))
 
         let names = Set(ConditionCatalogue.all.map(\.name))
+        #expect(ConditionFiles.defaultWarnings.isSubset(of: names))
         let sections = page.components(separatedBy: "\n### ").dropFirst().filter { section in
             ["\n> ", "\n1. ", "**Closed when**", "**Owner:**", "**Drill:**"].allSatisfy { section.contains($0) }
         }

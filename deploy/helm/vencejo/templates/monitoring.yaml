@@ -30,5 +30,9 @@ kind: PrometheusRule
 metadata:
   {{- toYaml $metadata | nindent 2 }}
 spec:
-  {{- .Files.Get "rules.yml" | replace `job="vencejo"` (printf "vencejo_cluster=%q" $cluster) | nindent 2 }}
+  {{- $rules := .Files.Get "rules.yml" }}
+  {{- if .Values.monitoring.extraRules }}
+  {{- $rules = print $rules (.Files.Get "rules-extra.yml" | splitList "\ngroups:\n" | last) }}
+  {{- end }}
+  {{- $rules | replace `job="vencejo"` (printf "vencejo_cluster=%q" $cluster) | nindent 2 }}
 {{- end }}

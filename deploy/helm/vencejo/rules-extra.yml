@@ -1,0 +1,1 @@
+../../prometheus/rules-extra.yml
