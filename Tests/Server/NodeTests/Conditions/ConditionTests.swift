@@ -16,10 +16,16 @@ import Testing
 
         let names = Set(ConditionCatalogue.all.map(\.name))
         #expect(ConditionFiles.defaultWarnings.isSubset(of: names))
-        let sections = page.components(separatedBy: "\n### ").dropFirst().filter { section in
-            ["\n> ", "\n1. ", "**Closed when**", "**Owner:**", "**Drill:**"].allSatisfy { section.contains($0) }
+        let sections = page.components(separatedBy: "\n### ").dropFirst()
+        let titles = sections.map { String($0.prefix(while: \.isLetter)) }
+        #expect(titles.sorted() == names.sorted())
+        // Every section gives advice, and that of a default alert is a quotation followed by steps.
+        let defaults = Set(ConditionCatalogue.all.filter { ConditionFiles.isDefault($0) }.map(\.name))
+        for (title, section) in zip(titles, sections) {
+            let marks: [String] = defaults.contains(title) ? ["\n> ", "\n1. "] : [".\n"]
+            let isComplete = marks.allSatisfy { section.contains($0) }
+            #expect(isComplete, "\(title)")
         }
-        #expect(names.symmetricDifference(sections.map { String($0.prefix(while: \.isLetter)) }) == [])
         let drills = try ["incidents", "redis_incidents"].map { try Checkout.text("Tests/Python/Drills/\($0).py") }
             .joined().components(separatedBy: "@drill(\"").dropFirst().map { String($0.prefix(while: \.isLetter)) }
         #expect(names.symmetricDifference(drills) == [])

@@ -2,6 +2,8 @@
 /// requires an example, a runbook section and a drill for each. A *drill* provokes the condition in a real cluster
 /// (Tests/Python/Drills).
 ///
+/// A drill passes if its alert fires, no unrelated one does, and the condition's command shows the evidence.
+///
 /// A condition that looks at the last minute raises its alert only once it has held for longer than a minute. A single
 /// burst, such as a failover or a restart, then raises none. Where one cause has several symptoms, `Signal.unless`
 /// silences all but the most specific.
