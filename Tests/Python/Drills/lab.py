@@ -156,9 +156,11 @@ class Lab(ExitStack):
 
     def monitor(self, interval="10s"):
         shipped = (DEPLOY / "prometheus/prometheus.yml").read_text().partition("- targets:")[0]
+        shipped = shipped.replace("[rules.yml]", "[rules.yml, rules-extra.yml]")
         targets = json.dumps([f"127.0.0.1:{port(ADMIN, node)}" for node in self.nodes])
         Path("prometheus.yml").write_text(f"{shipped.replace('10s', interval)}- targets: {targets}\n")
         shutil.copy(DEPLOY / "prometheus/rules.yml", ".")
+        shutil.copy(DEPLOY / "prometheus/rules-extra.yml", ".")
         options = ["--config.file=prometheus.yml", "--storage.tsdb.path=series"]
         self.spawn("prometheus", [self.prometheus, *options, f"--web.listen-address=127.0.0.1:{PROMETHEUS}"])
         until(lambda: len(self.query("up == 1")) == len(self.nodes), "the first scrapes")
@@ -174,7 +176,8 @@ class Lab(ExitStack):
 
     def ever_raised(self):
         """The conditions that Prometheus or a node has reported so far."""
-        for rule in http(PROMETHEUS, "/api/v1/rules")["data"]["groups"][0]["rules"]:
+        default, extra = http(PROMETHEUS, "/api/v1/rules")["data"]["groups"]
+        for rule in default["rules"] + extra["rules"]:
             assert rule["health"] == "ok", rule
         alerts = self.query('count_over_time(ALERTS{alertstate="firing"}[7d])')
         names = {alert["metric"]["alertname"].removeprefix("Vencejo") for alert in alerts}

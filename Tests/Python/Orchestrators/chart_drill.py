@@ -48,6 +48,7 @@ def validate():
         "bare --set podLabels=null,podAnnotations=null,env.VENCEJO_NODE_ZONE=null,persistence.storageClass=-",
         f"chat --values {CHART}/../chat-system.yaml --set redis.enabled=false,existingSecret=mine,bindAddress=::",
         "x" * 53 + " --values values.json --set monitoring.enabled=true,autoscaling.enabled=true,antiAffinity=required",
+        "alerts --set monitoring.enabled=true,monitoring.extraRules=true",
     ]:
         shell(f"helm template {variant} {CHART} >rendered.yaml")
         shell("kubectl apply --dry-run=server --validate=strict --warnings-as-errors --filename rendered.yaml")
