@@ -15,14 +15,10 @@ struct Bench: ParsableCommand {
             code is 1 when a threshold is violated or anything was lost, duplicated or reordered.
             """,
         subcommands: [
-            Compare.self, Counts.self, Fanout.self, Encodings.self, Propagation.self, Publish.self, Failover.self,
-            Faults.self,
-            Regions.self,
-            Idle.self, Controls.self,
-            Admission.self, RedisBenchmarks.self, Floor.self, Scale.self, Hot.self, Overload.self,
-            Rooms.self,
-            BackupBenchmark.self, Resubscribe.self, Reloads.self, Revocations.self,
-            Filters.self, Presence.self, Table.self, Schedule.self, Capacity.self, Peers.self, List.self,
+            Compare.self, Counts.self, Fanout.self, Encodings.self, Propagation.self, Publish.self, Faults.self,
+            Regions.self, Idle.self, Controls.self, Admission.self, RedisBenchmarks.self, Scale.self, Overload.self,
+            BackupBenchmark.self, Resubscribe.self, Reloads.self, Revocations.self, Presence.self, Table.self,
+            Schedule.self, Capacity.self, Peers.self, List.self,
         ]
     )
 }

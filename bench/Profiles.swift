@@ -62,7 +62,7 @@ struct Profile {
         Profile(
             name: "failover",
             answers: "longest silence, nothing acknowledged lost",
-            commands: [["failover"], ["faults"], ["compare", "--workloads", "failover,redis-failover"]]
+            commands: [["faults"], ["compare", "--workloads", "failover,redis-failover"]]
         ),
         Profile(
             name: "resume storm",
@@ -111,10 +111,6 @@ struct List: ParsableCommand {
                 ["backup", "publishes on 3 nodes while they are backed up", "latency, compared with the time before"],
                 ["publish", "quorum publishes on 3 nodes", "acknowledgements/s, latency, nothing acknowledged lost"],
                 [
-                    "failover", "open-loop publishers, kill -9 of the owner",
-                    "longest silence, nothing acknowledged lost",
-                ],
-                [
                     "faults", "nodes in network namespaces, faults one after the other",
                     "longest silences, one history, nothing lost",
                 ],
@@ -130,14 +126,9 @@ struct List: ParsableCommand {
                 ["redis memory", "many small keys of each type", "bytes per key, beside redis-server and Valkey"],
                 ["redis neighbours", "long Redis commands on 3 nodes", "longest silence of rooms, new leaders"],
                 ["redis cache", "a cache in front of PostgreSQL", "latency of a hit, a miss and a direct query"],
-                ["floor", "one SET at a time on 3 nodes", "costs at each node, beside bare round trips and syncs"],
                 [
                     "scale", "resumes at the same node and elsewhere, an overloaded node, one partition and all",
                     "the scalability table: connections, msgs/s, p95/p99",
-                ],
-                [
-                    "hot", "all rooms with traffic at one owner of three, auto_balance on",
-                    "latency before and after leaderships moved",
                 ],
                 ["overload", "three times the capacity at low priority", "critical p99, losses, time to recover"],
                 ["capacity ramp", "more connections, then higher rates", "the limit within [slo], and its bottleneck"],
@@ -150,8 +141,6 @@ struct List: ParsableCommand {
                     "beside uWebSockets, JetStream and Redis",
                 ],
                 ["resubscribe", "clients leave and resume a busy room", "time to resume; nothing lost or reordered"],
-                ["rooms", "one message to each of 5 million rooms", "memory and disk stay flat"],
-                ["filters", "10,000 subscribers with 100 filters; deltas", "CPU per message; bytes per delta"],
                 ["presence", "10,000 members join one room on 3 nodes", "time to join, to count and to list; memory"],
                 ["table", "a keyed room of 100,000 keys", "time to subscribe, changes/s, memory beside a Redis hash"],
                 ["schedule", "100,000 scheduled messages, kill -9 of nodes", "lateness, nothing lost or duplicated"],

@@ -33,4 +33,13 @@ final class BareFile: Sendable {
     func sync() throws {
         guard fdatasync(descriptor) == 0 else { throw BenchError("cannot sync a file: \(lastError())") }
     }
+
+    /// Times a write of about the size of a small entry, and its sync.
+    static func timeSyncs(seconds: Double, directory: String) throws -> Timings {
+        let file = try BareFile(directory: directory, bytes: 128)
+        return try Timings(seconds: seconds) {
+            try file.write(record: $0)
+            try file.sync()
+        }
+    }
 }

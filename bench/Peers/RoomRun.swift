@@ -34,7 +34,7 @@ struct RoomRun {
         Clock.sleep(milliseconds: UInt32(5000 * scale))
         for load in RoomLoad.paced { _ = try measure(load, at: cluster, node: node) }
         try compare(cluster, node: node)
-        let sync: Timings = try BarePath.sync.measure(seconds: scale / 2, directory: scene.directory)
+        let sync: Timings = try BareFile.timeSyncs(seconds: scale / 2, directory: scene.directory)
         lone[Self.bareSync, default: []].append((sync.microseconds(0.5) / 1000, sync.microseconds(0.999) / 1000))
         let quorum: LatencySummary = try BareQuorum.measure(count: Int(3000 * scale), directory: scene.directory)
         lone[Self.bareQuorum, default: []].append((quorum.p50, quorum.p999))

@@ -74,30 +74,10 @@ struct KeyStoreTests {
         #expect(ReplicatedLoad.rate(inCSV: head) == nil)
     }
 
-    @Test("the costs of a process are the sums of its own threads and sockets")
-    func costs() {
-        var costs = ProcessCosts()
-        for _ in 0..<2 {
-            costs.add(
-                schedstat: "5000 2000 9\n",
-                status: "nonvoluntary_ctxt_switches:\t1\nvoluntary_ctxt_switches:\t4\n"
-            )
-        }
-        costs.add(io: "rchar: 1\nwchar: 300\nsyscr: 5\nsyscw: 6\n")
-        let sockets = """
-            ESTAB users:(("vencejo",pid=12,fd=7)) bytes_sent:90 data_segs_out:3 segs_out:5
-            ESTAB users:(("vencejo",pid=12,fd=8)) segs_out:1
-            ESTAB users:(("vencejo",pid=123,fd=7)) bytes_sent:1000 segs_out:50 data_segs_out:30
-            """
-        costs.add(sockets: sockets, of: 12)
-        #expect(ProcessCosts.Counter.allCases.map { costs.values[$0] } == [10, 4, 8, 2, 5, 6, 300, 3, 3, 90])
-        #expect((ProcessCosts([.reads: 7]) - costs) * 0.5 == ProcessCosts([.reads: 1]))
-    }
-
-    @Test("every bare path can be timed, and leaves no file behind", arguments: BarePath.allCases)
-    func barePaths(path: BarePath) throws {
+    @Test("bare syncs can be timed, and leave no file behind")
+    func bareSyncs() throws {
         let workspace = try Workspace(keep: false)
-        let timings = try path.measure(seconds: 0.01, directory: workspace.path)
+        let timings = try BareFile.timeSyncs(seconds: 0.01, directory: workspace.path)
         #expect(timings.microseconds(0) > 0 && timings.microseconds(0.5) <= timings.microseconds(1))
         #expect(rmdir(workspace.path) == 0)
     }

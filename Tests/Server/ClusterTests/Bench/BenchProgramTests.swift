@@ -26,7 +26,6 @@ extension RealProcesses {
                 ("overload --alert-rate 1", "--alert-rate must be 4 to 10000"),
                 ("faults --threads 0", "--threads must be 1 to 256"),
                 ("publish --seconds 0", "--seconds must be more than 0"),
-                ("failover --interval-ms 0", "--interval-ms must be at least 0.1"),
                 ("compare --redis-server /nowhere/redis-server", "apt install redis-server"),
                 ("compare --redis-server /bin/true", "install Redis 7 or newer"),
                 ("compare --html /nowhere/page.html", "name a file in a writable directory with --html"),
@@ -38,20 +37,6 @@ extension RealProcesses {
             let result = try await Executable.run(BenchProgram.path(), command.components(separatedBy: " "))
             #expect(result.exit != .code(0))
             #expect(result.lines.contains { $0.contains(expected) }, "\(result.lines)")
-        }
-
-        @Test("the subscribers of `bench filters` answer pings while they wait for their turn", .thorough)
-        func filters() async throws {
-            let result = try await Executable.run(
-                BenchProgram.path(),
-                ["filters", "--subscribers", "20", "--filters", "2", "--sync-delay", "100"],
-                environment: Executable.environment([
-                    "VENCEJO_HEARTBEAT_STANDARD_PING_INTERVAL": "200ms",
-                    "VENCEJO_HEARTBEAT_STANDARD_PING_TIMEOUT": "3s",
-                ]),
-                within: 300
-            )
-            #expect(result.exit == .code(0), "\(result.lines)")
         }
 
         @Test("a flood that overloads nothing fails as inconclusive", .thorough, .timeLimit(.minutes(3)))
