@@ -259,6 +259,7 @@ package struct OutboxSQL: Sendable {
     /// timeout and lost its effect. Other errors are left for the real deletion to report.
     ///
     /// The dry run first tries all rows at once, and waits long enough to get its turn at a row that is merely busy.
+    /// It needs `USAGE` on PL/pgSQL, which every role has by default.
     private func deleteUnlocked(where condition: String) -> String {
         // This runs the deferred triggers too.
         let rollBack = "SET CONSTRAINTS ALL IMMEDIATE; RAISE 'dry run';"

@@ -66,6 +66,7 @@ struct IdempotencyChecker {
         if record.user != .unknown, record.user != append.user {
             // Another user has the same key, so check again under a scoped one. The plain key is always tried first,
             // because earlier versions stored only that.
+            // Once the other user's key expires, this user's retries are therefore no longer recognized.
             room.appends.scopeFirstKey(to: append.user)
             room.appends.endCheck()
             return .proceed

@@ -32,6 +32,7 @@ package struct ReadRoom: Sendable {
     /// - Parameter last: the room's last offset.
     mutating func advance(_ user: UserKey, to offset: UInt64, last: UInt64) -> Bool {
         assert(offset > marker(of: user) && offset <= last, "a marker moves forward, within its room")
+        // A full room forgets the markers that cover no retained message, before it refuses a new one.
         if markers.count >= ReadRoom.markersMax, markers[user] == nil {
             let floor = messages.floor ?? last
             if exchange(&sweptFloor, with: floor) != floor { markers = markers.filter { $0.value > floor } }

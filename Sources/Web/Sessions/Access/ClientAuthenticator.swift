@@ -130,6 +130,7 @@ final class ClientAuthenticator {
     ///
     /// - Returns: by user, the latest issue time of these clients' tokens that is still in the future. Their issuer's
     ///   clock is ahead, so the revocation has to be extended to cover them.
+    ///   A standby cannot extend revocations, so such a token stays valid if it is used only there.
     func use(_ revocations: Revocations, requests: [HTTPRequest]) -> [[UInt8]: Timestamp] {
         let former = self.revocations
         self.revocations = revocations

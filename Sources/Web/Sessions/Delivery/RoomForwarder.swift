@@ -153,6 +153,7 @@ package final class RoomForwarder {
     private var open: Deque<(source: Source, publication: Publication, event: ForwardedEvent?)> = []
     private var plan: RetryPlan
     /// The receiver has asked for no requests before this.
+    /// Unlike the attempt count, it is not stored, so the room's next owner does not know of the pause.
     private var pausedUntil = Instant.zero
     /// A request to the receiver or the broker is in flight. There is only one at a time, to preserve order.
     private var isBusy = false
@@ -229,6 +230,7 @@ package final class RoomForwarder {
     }
 
     /// Records the current backlog in the metrics, and returns that of a room if it deserves a warning.
+    /// Of a prefix, at most 1,000 rooms are counted.
     package func checkBacklog(_ backlog: (RoomName) -> ConsumerBacklog) -> ConsumerBacklog? {
         let rooms = settings.room.map { [$0] } ?? Array(active) + waiting.prefix(1000 - active.count)
         let backlogs = rooms.map(backlog)

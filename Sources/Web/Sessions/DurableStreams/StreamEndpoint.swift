@@ -7,6 +7,9 @@ import Rooms
 /// Serves stored rooms at `/streams/ROOM` by the Durable Streams protocol. It identifies the client of one request, and
 /// passes it to a `StreamReader` or a `StreamWriter`.
 ///
+/// The protocol recommends ending each `live=sse` response after about a minute. Ours stay open, because not all
+/// clients reconnect.
+///
 /// Source: https://github.com/durable-streams/durable-streams/blob/82f9963/PROTOCOL.md
 struct StreamEndpoint {
     private static let prefix = "/streams/"

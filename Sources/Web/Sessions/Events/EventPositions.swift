@@ -7,6 +7,7 @@ import Rooms
 ///
 /// For a single room, the id is a `PositionText`. For several, it is a list of `tag:position`, where the tag is a hash
 /// of the room's name, so that an id stays valid if the client adds, removes or reorders rooms.
+/// Every message carries the id, which takes up to 43 bytes for each room.
 ///
 /// If the last room with a position stops being stored, the client keeps that position in case the room is stored
 /// again. A trailing comma then says that the client knows of the change.
