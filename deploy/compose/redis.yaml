@@ -82,6 +82,7 @@ services:
 networks:
   default:
     ipam:
+      # If this network is taken, change it and the fixed addresses above before the first start.
       config: [{subnet: 172.29.79.0/24, ip_range: 172.29.79.128/25}]
 
 volumes: {redis-data: {}, replica1: {}, replica2: {}, sentinel1: {}, sentinel2: {}, sentinel3: {}}

@@ -1,6 +1,8 @@
 # envoy -c envoy.yaml (docs/deployment/load-balancers.md).
 #
 # For affinity, change LEAST_REQUEST to RING_HASH, and uncomment the line marked "cookie" or "ip".
+# Behind a TCP load balancer that hides clients' addresses, add the proxy_protocol listener filter.
+# No test covers this file, so check it with envoy --mode validate.
 static_resources:
   listeners:
     - name: clients

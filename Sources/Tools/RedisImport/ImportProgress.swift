@@ -44,6 +44,7 @@ package struct ImportProgress: Equatable, Sendable {
 package struct HeldExpiry: Sendable {
     package static let keys = HeldExpiry(delay: 1 << 50, reach: 1 << 49, latest: .max)
     /// For fields of hashes, whose deadlines must be below 1 << 46.
+    /// A field's deadline after the year 2527 may therefore be shortened.
     package static let fields = HeldExpiry(delay: 3 << 44, reach: 1 << 44, latest: RDBDialect.latestFieldDeadline)
 
     let delay: Int64

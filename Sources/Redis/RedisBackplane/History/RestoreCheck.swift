@@ -3,6 +3,9 @@ import RESP
 
 /// Tells a restart from a restore on a server that syncs every write. The node keeps writing the time to a key of its
 /// own. If the last such *receipt* is gone after a restart, the server's files have been replaced with older ones.
+///
+/// A backup that has the last receipt looks complete, as when the node was already cut off. That is accepted, because
+/// distrusting every silent outage would cost a gap after each power loss.
 struct RestoreCheck {
     struct Receipt {
         fileprivate let key: RESPArgument

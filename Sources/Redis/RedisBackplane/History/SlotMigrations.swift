@@ -51,6 +51,7 @@ struct SlotMigrations {
 
     /// Takes the reply to `CLUSTER NODES`, which has `[<slot>->-<target>]` for each slot that the server is exporting.
     /// The slot map does not show those, and only the nodes that use their rooms get redirects.
+    /// Without permission for that command, a migration that is reversed within a second can be missed.
     mutating func onNodes(_ text: String) {
         leaving.formUnion(
             text.split(separator: "[").dropFirst().compactMap { entry in

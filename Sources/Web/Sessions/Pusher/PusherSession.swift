@@ -28,6 +28,7 @@ final class PusherSession: ClientSession, SessionProtocol {
     }
 
     private static let confirmationTimeout = Interval.seconds(20)
+    /// How far back a cache channel looks for the backend's last event. Behind more client events, it is a miss.
     private static let cacheSearch = (pages: 10, pageSize: 100)
 
     let socketID: [UInt8]

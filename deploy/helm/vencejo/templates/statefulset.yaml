@@ -30,6 +30,7 @@ spec:
   # No pod is ready without a quorum, so they must start together. Updates still go one at a time, but do not wait
   # for a lower pod that is down: "vencejo.checkUpgrade" and the preStop hook do.
   podManagementPolicy: Parallel
+  # Before version 1.34, Kubernetes ignores this in a rolling update.
   minReadySeconds: {{ .Values.minReadySeconds }}
   selector:
     matchLabels: {app: {{ $name }}}
