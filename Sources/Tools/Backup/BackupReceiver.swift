@@ -18,7 +18,8 @@ struct BackupReceiver: Sendable {
     let descriptor: Int32
     private let pid: pid_t
 
-    /// Starts the command in a session of its own, so that all of its processes can be stopped together.
+    /// Starts the command in a session of its own, so that all of its processes can be stopped together. It
+    /// therefore has no terminal, and cannot prompt for a password.
     init(_ command: String, name: String) throws {
         var ends: [Int32] = [-1, -1]
         guard pipe(&ends) == 0 else { throw BackupFailure("a pipe to the command", errno) }

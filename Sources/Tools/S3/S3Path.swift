@@ -87,5 +87,6 @@ package struct S3Path: Sendable, CustomStringConvertible {
 
     package func remove() throws { try send(S3Request(method: "DELETE")) }
 
+    /// A part of 8 MiB times out on a link that is slower than about 160 KB/s, and a very large one below 260 KB/s.
     private static func timeout(for bytes: Int) -> Interval { .seconds(20 + UInt64(bytes >> 18)) }
 }

@@ -1,6 +1,10 @@
 /// The conditions (alert rules) that compare a figure with its own recent past. They catch faults that no other
 /// condition anticipates, at the price of also reporting intended changes. `TrafficJudge` computes the metrics
 /// `traffic_fell`, `traffic_rose` and `errors_rose`.
+///
+/// The kind of traffic that fell points to the cause. Clients: DNS, the balancer or the login. Publishes and commands:
+/// a backend that has stopped. Deliveries: publishers and readers that disagree on rooms or tags. Acknowledgements:
+/// workers that have exited. Keys and cache hits: a new prefix or database, or a shorter TTL.
 enum ChangeConditions: ConditionGroup {
     static let all: [Condition] = [
         Condition(
