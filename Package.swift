@@ -3,6 +3,7 @@ import PackageDescription
 
 // MARK: - Compiler settings
 // docs/internals/building.md has the reasons for these flags.
+// To try profile-guided optimization, Swift 6.3 needs `-Xfrontend -ir-profile-generate`, and no `-num-threads`.
 
 /// Release builds: other modules call these on hot paths, and are optimized together with them.
 let hot: Set = [

@@ -8,6 +8,7 @@ import Raft
 /// Raft is safe however late its ticks are, so only liveness is at stake. A group wakes as soon as a replica has work,
 /// or any peer seems to be in trouble. In case a message is lost or a single shard hangs, followers stay quiet only
 /// while their leader keeps asking them to, or keeps announcing that it owns the partition.
+/// By default, a quiet group thus notices a hung shard up to 2.4 s later than a busy one, unless a write wakes it.
 final class Quiescence {
     private struct Row {
         var lastIndex: LogIndex = 0
