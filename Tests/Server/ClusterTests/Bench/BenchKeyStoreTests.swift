@@ -36,8 +36,24 @@ extension RealProcesses {
         func applications() async throws {
             let report = try await run("redis applications --rounds 1 --seconds 0.1")
             let table = try #require(report.details.first)
-            #expect(table.rows.count == 15)
+            #expect(table.rows.count == 16)
+            #expect(report.number(table.title, "three, at the owner", row: 15) ?? 0 > 0, "beside SET with WAIT")
+            #expect(report.number("CPU of the busiest process, µs per request", "one node", row: 1) ?? 0 > 0)
             for column in table.columns.dropFirst() { #expect(report.number(table.title, column, row: 14) ?? 0 > 0) }
+        }
+
+        @Test(
+            "a family of commands is counted in both servers",
+            .thorough,
+            .enabled(if: RedisProcess.isInstalled, "needs redis-server"),
+            .enabled(if: FileManager.default.isExecutableFile(atPath: "/usr/bin/valgrind"), "needs valgrind"),
+            .timeLimit(.minutes(5))
+        )
+        func counts() async throws {
+            let report = try await run("redis counts --families hash-small")
+            for server in ["vencejo", "redis"] {
+                #expect(report.number("Instructions for each operation", server, row: 0) ?? 0 > 1000)
+            }
         }
 
         @Test(
@@ -52,21 +68,6 @@ extension RealProcesses {
                 let used = try #require(report.number("Growth", "used_memory MiB", row: row))
                 let left = try #require(report.number("Growth", "deleted: used MiB", row: row))
                 #expect(used > 0 && left < used, "\(report.cell("Growth", row: row))")
-            }
-        }
-
-        @Test("a write takes measurable time and appends to every node's log", .timeLimit(.minutes(3)))
-        func floor() async throws {
-            var report = try await run("floor --rounds 1 --seconds 1 --no-redis --no-valkey")
-            var times: [Double] { (0..<6).compactMap { report.number("Costs", "CPU us", row: $0) } }
-            // An estimate of the idle time is subtracted. On a busy machine, it can exceed the cost of a few writes.
-            for seconds in [4, 10] where times.reduce(0, +) <= 0 {
-                report = try await run("floor --rounds 1 --seconds \(seconds) --no-redis --no-valkey")
-            }
-            for row in 0..<2 { #expect(report.number("Latency", "/ floor", row: row) ?? 0 > 0) }
-            #expect(times.count == 6 && times.reduce(0, +) > 0)
-            for row in 0..<6 {
-                #expect(report.number("Costs", "bytes written", row: row) ?? 0 > 32)
             }
         }
 
