@@ -37,6 +37,7 @@ final class Replicas {
     }
 
     /// Returns the owner of a partition of keys if it is on this shard and serves.
+    @inline(__always)
     func keyOwner(serving partition: PartitionID) -> KeyOwner? {
         guard let owner = self[GroupID(partition: partition)]?.keyOwner, owner.isServing else { return nil }
         return owner

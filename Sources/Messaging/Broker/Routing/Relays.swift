@@ -31,6 +31,7 @@ final class Relays {
         return row < rooms.count ? rooms[row] : nil
     }
 
+    @inline(__always)
     subscript(keys partition: PartitionID) -> KeyRelay? {
         let row = Int(partition.rawValue) - rooms.count
         return keys.indices.contains(row) ? keys[row] : nil

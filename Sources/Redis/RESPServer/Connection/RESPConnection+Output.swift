@@ -15,6 +15,7 @@ extension RESPConnection {
     }
 
     /// Returns false if the connection takes no more output.
+    @inline(__always)
     private func beginOutput() -> Bool {
         guard isOpen else { return false }
         // Messages that are already listed for this connection in this turn come first.

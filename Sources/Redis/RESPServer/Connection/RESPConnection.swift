@@ -295,6 +295,7 @@ final class RESPConnection: ByteStreamHandler {
         if shard.isMonitored { feedMonitors(command.row, command.arguments) }
     }
 
+    @inline(__always)
     func count(_ row: Int) {
         shard.metrics.commandsTotal &+= 1
         shard.metrics.commandsByUse[rows[row].use.rawValue] &+= 1

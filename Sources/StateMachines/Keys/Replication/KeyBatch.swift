@@ -276,7 +276,7 @@ package struct KeyBatch: Equatable, Sendable {
     static func readHead(_ reader: inout ByteReader) throws(DecodeError) -> Head {
         let flags = try reader.readByte()
         guard flags & ~7 == 0 else { throw .unknown(field: "key batch flags", value: UInt64(flags)) }
-        let ticket = try reader.readVarint()
+        let ticket = try reader.readVarintInline()
         return Head(isRESP3: flags & 1 != 0, isResumable: flags & 2 != 0, isBrief: flags & 4 != 0, ticket: ticket)
     }
 

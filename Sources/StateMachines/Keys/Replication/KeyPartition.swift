@@ -10,6 +10,8 @@ import RESP
 package struct KeyPartition: Sendable {
     /// The number of keys that one log command may expire. If more are due at once, several commands share the work.
     static let expireLimit = 1000
+    /// The bytes of replies over `KeyOutcome.keptMax` that replicas keep for one relay, since feature level 7.
+    static let longRepliesMax: Int = 4 << 20
 
     package let partition: PartitionID
     package internal(set) var applied: LogIndex = 0
@@ -164,10 +166,10 @@ package struct KeyPartition: Sendable {
                 if seed == 0 {
                     seed = first
                     let time = keyspace.now
-                    let share = keyspace.share
+                    let (share, recorder) = (keyspace.share, keyspace.recorder)
                     keyspace = Keyspace(seed: first, level: keyspace.level, commands: keyspace.commands)
                     keyspace.now = time
-                    keyspace.share = share
+                    (keyspace.share, keyspace.recorder) = (share, recorder)
                 }
             case .expire:
                 hasMoreDue = keyspace.expireDue(limit: KeyPartition.expireLimit)
@@ -288,7 +290,7 @@ package struct KeyPartition: Sendable {
         relays.record(
             relay,
             sequence,
-            bytes > KeyOutcome.keptMax ? .unknown : outcome,
+            bytes <= KeyOutcome.keptMax || mayKeep(bytes, for: relay, seen..<max(seen, sequence)) ? outcome : .unknown,
             acknowledgedBelow: seen,
             now: now
         )
@@ -299,6 +301,19 @@ package struct KeyPartition: Sendable {
         }
         let number = keyspace.dependencies.pending.lastNumber
         if number != lastInvalidation { effects.append(.invalidating(relay: relay, sequence: sequence, upTo: number)) }
+    }
+
+    /// Whether long replies can be kept for a failover, beside those to the relay's `unconfirmed` batches. Without
+    /// them, its client is disconnected, and loses what it has popped.
+    private mutating func mayKeep(_ bytes: Int, for relay: RelayID, _ unconfirmed: Range<UInt64>) -> Bool {
+        guard keyspace.level >= FeatureLevel.keyShortcuts else { return false }
+        var sum: Int = bytes
+        for sequence in unconfirmed.reversed() {
+            guard sum <= KeyPartition.longRepliesMax, case .repeated(let outcome?) = relays.verdict(relay, sequence)
+            else { break }
+            if outcome.byteCount > KeyOutcome.keptMax { sum += outcome.byteCount }
+        }
+        return sum <= KeyPartition.longRepliesMax
     }
 
     private mutating func perform(

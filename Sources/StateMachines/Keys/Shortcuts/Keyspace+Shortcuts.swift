@@ -56,9 +56,14 @@ extension Keyspace {
         }
         let flags: Command.Flags = commands.rows[row].flags
         guard flags.contains(.write) else {
-            let before: Xoshiro256 = random
+            // PFCOUNT is read-only by its flags, but stores its result.
+            let before: (random: Xoshiro256, version: UInt64) = (random, version)
             defer {
-                if flags.contains(.readonly), random == before { recorder.noteSkipped() } else { recorder.abandon() }
+                if flags.contains(.readonly), (random, version) == before {
+                    recorder.noteSkipped()
+                } else {
+                    recorder.abandon()
+                }
             }
             return perform(row, call, &reply)
         }

@@ -90,6 +90,36 @@ private struct Replicas {
         #expect(try replicas.endRun() == 1)
     }
 
+    @Test("a read that stores its result is run by the follower too")
+    func storingRead() throws {
+        var replicas = try Replicas()
+        try replicas.send("PFADD visitors ann", "PFCOUNT visitors")
+        #expect(try replicas.endRun() == 0)
+    }
+
+    @Test("replicas keep up to 4 MiB of a relay's long replies, for a batch that is sent again")
+    func keptReplies() throws {
+        var replicas = try Replicas()
+        let job = [UInt8](repeating: 120, count: 1 << 20)
+        let push = KeyBatch.Item.command(database: 0, arguments: KeyspaceSession.split("RPUSH jobs") + [job])
+        let pop = KeyBatch.Item.command(database: 0, arguments: KeyspaceSession.split("RPOP jobs"))
+        try replicas.send([Array(repeating: push, count: 5)])
+        try replicas.send(Array(repeating: [pop], count: 4))
+        try replicas.endRun()
+        let kept = (1...UInt64(4)).map { sequence -> Bool in
+            guard case .repeated(let outcome?) = replicas.follower.relays.verdict(Replicas.relay, sequence) else {
+                return false
+            }
+            return outcome.byteCount > job.count
+        }
+        #expect(kept == [true, true, true, false])
+        try replicas.send([[pop]])
+        guard case .repeated(.replied?) = replicas.owner.relays.verdict(Replicas.relay, 5) else {
+            Issue.record("confirmed replies do not count")
+            return
+        }
+    }
+
     @Test("a long reply is skipped only once its relay has confirmed it")
     func longReplies() throws {
         var replicas = try Replicas()

@@ -127,23 +127,23 @@ extension Keyspace {
         var options = FieldOptions()
         let pairs = try call.fields(from: 2, width: 2) { (index) throws(CommandError) in try options.read(call, &index)
         }
-        let indices = stride(from: pairs.startIndex, to: pairs.endIndex, by: 2)
+        let indices = stride(from: 0, to: pairs.count, by: 2)
         let exists = try peek(HashValue.self, database, key) != nil
         let deadline = try options.expiry.time?.fieldDeadline(now, "hsetex", level: level)
         guard options.keyMustExist != !exists else { return reply.integer(0) }
         let isPast = deadline ?? .max <= now
         let events = ["hset", "hexpire", "hexpired"].prefix(isPast ? 3 : deadline != nil ? 2 : 1)
         let isSet = try modify(HashValue.self, call, key, creating: true) { hash, keys in
-            if let wanted = options.fieldsMustExist, indices.contains(where: { (hash[call[$0]] != nil) != wanted }) {
+            if let wanted = options.fieldsMustExist, indices.contains(where: { (hash[pairs[$0]] != nil) != wanted }) {
                 return false
             }
             for index in indices {
                 if isPast {
-                    _ = hash.remove(call[index])
+                    _ = hash.remove(pairs[index])
                     keys.statistics.expiredFields += 1
                 } else {
-                    hash.set(call[index], call[index + 1], keys.configuration, keepsDeadline: options.expiry == .keep)
-                    if let deadline { hash.setDeadline(of: call[index], deadline) }
+                    hash.set(pairs[index], pairs[index + 1], keys.configuration, keepsDeadline: options.expiry == .keep)
+                    if let deadline { hash.setDeadline(of: pairs[index], deadline) }
                 }
             }
             // These events precede the `del` of an emptied key, but follow the `new` of a created one.

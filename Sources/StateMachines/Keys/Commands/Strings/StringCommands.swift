@@ -262,6 +262,7 @@ extension Keyspace {
     }
 
     /// Writes the string at a slot. Returns false if the value has another type.
+    @inline(__always)
     private mutating func writeString(_ database: Int, _ slot: Int32, _ reply: inout RESPWriter) -> Bool {
         if let string = databases[database].string(at: slot) {
             reply.bulk(string)
