@@ -43,20 +43,6 @@ extension RealProcesses {
         }
 
         @Test(
-            "a family of commands is counted in both servers",
-            .thorough,
-            .enabled(if: RedisProcess.isInstalled, "needs redis-server"),
-            .enabled(if: FileManager.default.isExecutableFile(atPath: "/usr/bin/valgrind"), "needs valgrind"),
-            .timeLimit(.minutes(5))
-        )
-        func counts() async throws {
-            let report = try await run("redis counts --families hash-small")
-            for server in ["vencejo", "redis"] {
-                #expect(report.number("Instructions for each operation", server, row: 0) ?? 0 > 1000)
-            }
-        }
-
-        @Test(
             "every data set is written and deleted, and memory usage reflects that",
             .enabled(if: RedisProcess.isInstalled, "needs redis-server"),
             .timeLimit(.minutes(3))

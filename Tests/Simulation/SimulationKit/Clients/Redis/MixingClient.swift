@@ -1,3 +1,4 @@
+import Broker
 import Primitives
 import RESP
 
@@ -54,7 +55,10 @@ final class MixingClient: RESPClient {
     }
 
     private func check(_ count: RESPValue, _ text: RESPValue?, _ length: Int) {
-        guard let count = count.number, !simulation.mayHaveLostWrites else { return forgetSession() }
+        // An owner that answers early may lose writes with its ownership.
+        let keepsWrites = simulation.swarm.broker.keyAck == .quorum && !simulation.mayHaveLostWrites
+        guard let count = count.number else { return forgetSession() }
+        guard keepsWrites else { return counted = count }
         counted += 1
         guard count != counted || text.map({ $0.text?.utf8.count != length }) == true else { return }
         simulation.fail("client \(number) expected \(counted) and \(length) bytes, but got \(count) and \(text as Any)")
